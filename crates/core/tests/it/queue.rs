@@ -4,6 +4,7 @@ mod adaptive;
 mod backlog;
 mod behaviour;
 mod contention;
+mod contention_model;
 mod costs;
 pub(crate) mod dependencies;
 mod deployments_model;

@@ -132,7 +132,7 @@ impl Limiter {
         self.watched_in(&target, cx)
     }
 
-    fn watched_in(&self, target: &Target, cx: &Context) -> Vec<(BucketId, u64)> {
+    fn watched_in(&self, target: &Target, cx: &mut Context) -> Vec<(BucketId, u64)> {
         let watched = |(slot, amount)| {
             let line = self.buckets.get(slot).line.as_ref().filter(|_| self.is_watched(slot))?;
             Some((line.bucket_id?, amount))

@@ -101,7 +101,7 @@ impl Limiter {
     /// An increment or a check counts. Notes each watched bucket with a sliding window, and its amount there, so that the queue can
     /// reserve capacity for a heavier item. A calendar period frees everything at once, and under a concurrency limit, a reservation
     /// would deadlock running items that take holds.
-    pub(in crate::limiter) fn note_overtaken_watches(&mut self, limits: &[AppliedLimit], cx: &Context) {
+    pub(in crate::limiter) fn note_overtaken_watches(&mut self, limits: &[AppliedLimit], cx: &mut Context) {
         if self.known_buckets.is_empty() || !cx.has(Feature::HeavyItemsInWindows) {
             return;
         }
@@ -119,12 +119,13 @@ impl Limiter {
     pub(super) fn competing_in<'a>(
         &self,
         limits: impl Iterator<Item = &'a AppliedLimit>,
-        cx: &Context,
+        cx: &mut Context,
     ) -> Vec<(Slot<Bucket>, u64)> {
-        let mut buckets = Vec::new();
+        let (mut buckets, has_shares) = (Vec::new(), self.has_shares() && cx.has(Feature::BestItemFirst));
         for (slot, amount) in limits.filter_map(|it| Some((it.bucket?, it.requested))).filter(|(_, amount)| *amount > 0)
         {
-            let shares = self.share_buckets(self.buckets.get(slot)).filter(|_| cx.has(Feature::BestItemFirst));
+            let shares = self.share_buckets(self.buckets.get(slot)).filter(|_| has_shares);
+            let shares = shares.inspect(|_| cx.work.spend(1)).filter(|share| self.is_watched(*share));
             for bucket in std::iter::once(slot).chain(shares) {
                 if !buckets.contains(&(bucket, amount)) {
                     buckets.push((bucket, amount));

@@ -69,9 +69,13 @@ impl BlockedSets {
         self.watchers.get(&watched)?.range(from..).next().copied()
     }
 
-    /// The closed sets that wait for this bucket.
-    pub(in crate::queue) fn closed_by(&self, bucket: Id) -> impl Iterator<Item = (Slot<QueueRow>, BlockedBy)> {
-        self.watchers.range((bucket, 0)..=(bucket, u64::MAX)).flat_map(move |((_, weight), queues)| {
+    /// The closed sets that wait for at least so much of this bucket.
+    pub(in crate::queue) fn closed_by(
+        &self,
+        bucket: Id,
+        least: u64,
+    ) -> impl Iterator<Item = (Slot<QueueRow>, BlockedBy)> {
+        self.watchers.range((bucket, least)..=(bucket, u64::MAX)).flat_map(move |((_, weight), queues)| {
             queues.iter().map(move |queue| (*queue, BlockedBy::Limit { bucket, weight: *weight }))
         })
     }

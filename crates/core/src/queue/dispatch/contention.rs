@@ -5,8 +5,8 @@
 //!  wanted by            w2    w1  w2  w1    a limit of 2 admits FIX and a, although w1 has waited longer
 //! ```
 //! So items start in the same order, however *ranked* consumers divide them: those that go by priority. Only a share comes before
-//! that. Two things take turns instead, and the consumer that has waited longest goes first: queues, whose priorities are unrelated, and
-//! consumers with another order, such as a fair one.
+//! that. Queues, whose priorities are unrelated, and consumers with another order are [sides](super::sides) that take turns. The one whose
+//! turn it is goes first, and then the consumers that have waited longest.
 //!
 //! This only puts deliveries in order, and its work is bounded. [`super::serve`] delivers whatever it leaves.
 
@@ -21,6 +21,7 @@ use super::{
     owners::owner_before,
     picker::{Pick, Picker},
     pool_search::first_in_order,
+    sides::OwedTurn,
     take_items::{DEQUEUE_BYTES, Scope, TakeRequest, take_items},
     takers::{Served, find_taker, receiver, serve_consumer},
 };
@@ -63,7 +64,7 @@ struct Progress {
 }
 
 /// A channel, and the longest-waiting consumer that wants it.
-type Pair = (Slot<Channel>, WaiterId);
+type Candidate = (Slot<Channel>, WaiterId);
 
 /// The items that each consumer has got so far, and their bytes. It keeps waiting until its reply is full, or nothing is left.
 type Replies = BTreeMap<WaiterId, (Vec<Delivery>, usize)>;
@@ -71,6 +72,7 @@ type Replies = BTreeMap<WaiterId, (Vec<Delivery>, usize)>;
 /// Serves the consumers of these queues, one item at a time.
 pub(super) fn serve_in_order(
     queues: &mut Queues,
+    owed: Option<OwedTurn>,
     openings: BTreeMap<Slot<QueueRow>, Vec<Opening>>,
     limiter: &mut Limiter,
     cx: &mut Context,
@@ -79,19 +81,21 @@ pub(super) fn serve_in_order(
     if groups < 2 || bugs::is_on(Bug::OldestWorkerTakesCapacity) {
         return;
     }
-    let start =
-        |(queue, openings)| ((None, queue), Progress { queue, openings, from: FIRST, from_consumer: WaiterId(0) });
+    let start = |(queue, openings)| ((None, queue), Progress::new(queue, openings));
     // By the consumer that is next in each queue, once that is known.
     let mut by_age: BTreeMap<_, _> = openings.into_iter().map(start).collect();
     let mut replies = Replies::new();
+    if let Some(turn) = owed {
+        serve_owed(queues, &turn, &mut replies, limiter, cx);
+    }
     while !cx.work.is_spent()
         && let Some((_, mut progress)) = by_age.pop_first()
     {
         let Some((channel, oldest)) = progress.next(queues, cx) else { continue };
         let place = (Some(oldest), progress.queue);
         if by_age.first_key_value().is_none_or(|(other, _)| place < *other) {
-            let (channel, oldest) = owner_instead(queues, channel, oldest, limiter, cx).unwrap_or((channel, oldest));
-            if !serve(queues, (channel, oldest), &mut replies, limiter, cx) {
+            let next = owner_instead(queues, channel, limiter, cx).unwrap_or((Scope::Offered(channel), oldest));
+            if !try_delivery(queues, next, &mut replies, limiter, cx) {
                 continue;
             }
         }
@@ -102,14 +106,30 @@ pub(super) fn serve_in_order(
     }
 }
 
-/// Work of a share that goes before this channel, and that another consumer than `taker` wants.
+/// Serves a side until one of its consumers has its reply.
+fn serve_owed(queues: &mut Queues, turn: &OwedTurn, replies: &mut Replies, limiter: &mut Limiter, cx: &mut Context) {
+    let mut progress = Progress::new(turn.queue, vec![Opening::All]);
+    while !cx.work.is_spent() && progress.has_openings(queues) {
+        let candidate = if is_ranked(queues, turn.oldest) {
+            progress.best_ranked(queues, cx)
+        } else {
+            best_for(queues, turn.oldest, cx).map(|(.., channel)| (channel, turn.oldest))
+        };
+        let Some((channel, taker)) = candidate else { return };
+        let next = owner_instead(queues, channel, limiter, cx).unwrap_or((Scope::Unshared(channel, taker), taker));
+        if !try_delivery(queues, next, replies, limiter, cx) || queues.consumers.by_key(&taker).is_none() {
+            return;
+        }
+    }
+}
+
+/// Work of a share that goes before this channel, and the longest-waiting consumer that wants it.
 fn owner_instead(
     queues: &mut Queues,
     channel: Slot<Channel>,
-    taker: WaiterId,
     limiter: &Limiter,
     cx: &mut Context,
-) -> Option<Pair> {
+) -> Option<(Scope, WaiterId)> {
     if !limiter.has_shares()
         || limiter.owners_before(&queues.counter_of(channel), &queues.demand_of(channel), cx).is_empty()
     {
@@ -120,7 +140,7 @@ fn owner_instead(
         let other = queues.state(queue).groups.next(next).filter(|_| !cx.work.is_spent())?;
         let dequeue = Arc::clone(&queues.consumers.by_key(&other)?.dequeue);
         if let Some(owner) = owner_before(queues, queue, channel, &dequeue, limiter, cx) {
-            return Some((owner, other)).filter(|_| other != taker);
+            return Some((Scope::Owner(owner), other));
         }
         next = WaiterId(other.0 + 1);
     }
@@ -128,30 +148,36 @@ fn owner_instead(
 }
 
 /// Tries to deliver from a channel. False if another try would come to the same.
-fn serve(
+fn try_delivery(
     queues: &mut Queues,
-    (channel, oldest): Pair,
+    (scope, oldest): (Scope, WaiterId),
     replies: &mut Replies,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> bool {
+    let Some(channel) = scope.channel() else { return false };
     let waiter = receiver(queues, channel, oldest, limiter, cx);
     let Some(consumer) = queues.consumers.by_key(&waiter).filter(|_| cx.callers.is_here(waiter)) else { return false };
-    // Otherwise, no other consumer can come between its items.
-    let goes_singly = consumer.dequeue.is_ranked() || limiter.has_shares();
-    if !goes_singly || consumer.dequeue.batch.is_some() {
-        return match serve_consumer(queues, waiter, Scope::Offered(channel), None, limiter, cx) {
+    let is_gone =
+        |queues: &Queues, cx: &mut Context| find_taker(queues, channel, false, WaiterId(0), cx) == Taker::Nobody;
+    // The item of another ranked consumer, of a share or of an older consumer may have to start between two of its items.
+    let is_interleaved = consumer.dequeue.is_ranked()
+        || limiter.has_shares()
+        || matches!(scope, Scope::Unshared(..))
+        || replies.contains_key(&waiter);
+    if !is_interleaved || consumer.dequeue.batch.is_some() {
+        return match serve_consumer(queues, waiter, scope, None, limiter, cx) {
             Served::Items => true,
-            Served::Nothing => find_taker(queues, channel, false, WaiterId(0), cx) == Taker::Nobody,
+            Served::Nothing => is_gone(queues, cx),
             Served::Later(_) => false,
         };
     }
+    let scope = if matches!(scope, Scope::Offered(_)) { Scope::Best(channel) } else { scope };
     let (queue, dequeue) = (consumer.queue, Arc::clone(&consumer.dequeue));
     let (mut items, mut bytes) = replies.remove(&waiter).unwrap_or_default();
     let seed = mix(consumer.entropy.into(), items.len() as u64);
-    let request = TakeRequest { dequeue: &dequeue, seed, scope: Scope::Best(channel), scan: None };
-    let taken = take_items(queues, queue, request, limiter, cx);
-    let has_tried = !taken.is_done || !taken.items.is_empty();
+    let taken = take_items(queues, queue, TakeRequest { dequeue: &dequeue, seed, scope, scan: None }, limiter, cx);
+    let has_tried = !taken.is_done || !taken.items.is_empty() || is_gone(queues, cx);
     bytes += taken.items.iter().map(Delivery::bytes).sum::<usize>();
     items.extend(taken.items);
     if items.len() >= dequeue.items_at_once() || bytes >= DEQUEUE_BYTES {
@@ -163,8 +189,12 @@ fn serve(
 }
 
 impl Progress {
+    const fn new(queue: Slot<QueueRow>, openings: Vec<Opening>) -> Self {
+        Self { queue, openings, from: FIRST, from_consumer: WaiterId(0) }
+    }
+
     /// Who is served next, and from which channel. All ranked consumers together take turns with each of the others.
-    fn next(&mut self, queues: &mut Queues, cx: &mut Context) -> Option<Pair> {
+    fn next(&mut self, queues: &mut Queues, cx: &mut Context) -> Option<Candidate> {
         if !self.has_openings(queues) {
             return None;
         }
@@ -207,7 +237,7 @@ impl Progress {
 
     /// The best channel that a ranked consumer wants. Mostly, it is one of the first. Otherwise, it is cheaper to ask each group,
     /// because the match cache skips what a group does not want.
-    fn best_ranked(&mut self, queues: &mut Queues, cx: &mut Context) -> Option<Pair> {
+    fn best_ranked(&mut self, queues: &mut Queues, cx: &mut Context) -> Option<Candidate> {
         let groups = queues.state(self.queue).groups.count();
         for _ in 0..groups.min(COMPARED_MAX) {
             let pools = queues.state(self.queue).pools.searched(true).inspect(|_| cx.work.spend(1));

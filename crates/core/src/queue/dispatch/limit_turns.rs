@@ -13,26 +13,70 @@ use willow_model::Id;
 
 use super::{
     channel_order::{ChannelOrder, Rank},
-    fair_search::{START, first_turn},
+    consumer_groups,
+    fair_search::{self, START, first_turn},
     picker::{Picker, may_take},
     pool::Pool,
     turns::{SortedPools, TurnPlace, turn_of},
 };
 use crate::{
-    Context,
+    Context, Feature,
     cursor::{CursorName, Cursors, Stop},
     queue::{
         QueueState, Queues,
         state::rows::{BlockedBy, Channel, PoolKey, QueueRow},
     },
     table::{Slot, Table},
-    types::dequeue::Order,
+    types::dequeue::{Dequeue, Order},
 };
 
 /// The most weights whose next turn is looked up.
 const WEIGHTS: usize = 16;
 /// The most channels of one weight that are compared with the query of a consumer.
 const RIVALS: usize = 16;
+
+/// The cursors that the order moves. The first one that is known says where to start.
+pub(super) fn cursor_names(
+    queue_rows: &Table<QueueRow>,
+    queue: Slot<QueueRow>,
+    dequeue: &Dequeue,
+    cx: &Context,
+) -> Vec<CursorName> {
+    // A new queue with the same name has its own cursors.
+    let queue = queue_rows[queue].created.0.to_be_bytes();
+    match &dequeue.order {
+        Order::RoundRobin { cursor } if cx.has(Feature::CursorsByQuery) => {
+            let wanted = blake3::hash(&consumer_groups::key(dequeue));
+            let shared = CursorName::new(&queue, cursor);
+            vec![shared.for_conditions(&wanted.as_bytes()[..16]), shared]
+        }
+        Order::RoundRobin { cursor } => vec![CursorName::new(&queue, cursor)],
+        Order::Fair(fair) => fair_search::cursor_names(queue, &fair.key, dequeue, cx.version).into(),
+        Order::Oldest | Order::Priority | Order::Random | Order::LongestIdle | Order::By(_) => vec![],
+    }
+}
+
+/// The cursor of a [side](super::sides) under a bucket. If its order has no turns, only the time of its last move matters.
+pub(super) fn cursor_of_side(
+    queues: &Queues,
+    (queue, dequeue): (Slot<QueueRow>, &Dequeue),
+    bucket: Id,
+    cx: &Context,
+) -> CursorName {
+    let own = cursor_names(&queues.queues, queue, dequeue, cx).into_iter().next().unwrap_or_else(|| {
+        let wanted = if dequeue.is_ranked() { Vec::new() } else { consumer_groups::key(dequeue) };
+        turns_marker(queues.queue_row(queue)).for_conditions(&blake3::hash(&wanted).as_bytes()[..16])
+    });
+    own.for_conditions(bucket.as_bytes())
+}
+
+/// A channel has got capacity in a bucket, or a reservation. Others are next.
+pub(super) fn take_turn(queues: &mut Queues, slot: Slot<Channel>, bucket: Id, picker: &Picker<'_>, cx: &mut Context) {
+    let stop = picker.stop_from(stop_under_limit(&queues.cursors, picker, bucket), queues.channel_row(slot));
+    let side = || cursor_of_side(queues, (picker.queue, picker.dequeue), bucket, cx);
+    let name = picker.cursor_of_limit(bucket).unwrap_or_else(side);
+    queues.cursors.advance(name, stop, cx);
+}
 
 /// Where the turns under this bucket stand. `None` if they have not begun, or if the order has none.
 pub(super) fn stop_under_limit(cursors: &Cursors, picker: &Picker<'_>, bucket: Id) -> Option<Stop> {
@@ -62,6 +106,15 @@ pub(super) fn takes_turns(queues: &Queues, queue: Slot<QueueRow>, blocked_by: Bl
     is_contested(queues.state(queue), bucket) && queues.cursors.last(&turns_marker(queues.queue_row(queue))).is_some()
 }
 
+/// Whether the channel that this bucket is about to block has the next turn there: no other one was tried since it has had capacity.
+pub(super) fn is_next_in_turn(queues: &Queues, bucket: Id, picker: &Picker<'_>, cx: &Context) -> bool {
+    let state = queues.state(picker.queue);
+    let is_closed = |(key, _): (PoolKey, &Pool)| key.blocked_by.is_some_and(|by| state.pools.is_closed(by));
+    picker.own_cursor.is_some()
+        && cx.has(Feature::BestItemFirst)
+        && !pools_of_limit(state, bucket).take(WEIGHTS).any(is_closed)
+}
+
 /// This bucket is about to block a channel that needs `amount` of it.
 pub(super) fn note_blocked(queues: &mut Queues, bucket: Id, amount: u64, picker: &Picker<'_>, cx: &mut Context) {
     let Some(name) = picker.cursor_of_limit(bucket) else { return };
@@ -84,7 +137,7 @@ pub(super) fn note_turn(
     picker: &Picker<'_>,
     cx: &mut Context,
 ) {
-    if picker.own_cursor.is_none() {
+    if picker.own_cursor.is_none() && !cx.has(Feature::BestItemFirst) {
         return;
     }
     let channel = queues.channel_row(slot);
@@ -92,12 +145,13 @@ pub(super) fn note_turn(
         Some(BlockedBy::Limit { bucket, .. }) => Some(bucket),
         _ => channel.limit_history.as_ref().map(|history| history.bucket),
     };
-    let has_rivals =
-        |bucket: &Id| queues.heavy_channels.has_any(*bucket) || is_contested(queues.state(picker.queue), *bucket);
+    let has_rivals = |bucket: &Id| {
+        queues.heavy_channels.has_any(*bucket)
+            || picker.own_cursor.is_some() && is_contested(queues.state(picker.queue), *bucket)
+    };
     buckets.extend(awaited.filter(|bucket| !buckets.contains(bucket) && has_rivals(bucket)));
     for bucket in buckets {
-        let stop = picker.stop_from(stop_under_limit(&queues.cursors, picker, bucket), queues.channel_row(slot));
-        picker.cursor_of_limit(bucket).into_iter().for_each(|name| queues.cursors.advance(name, stop, cx));
+        take_turn(queues, slot, bucket, picker, cx);
     }
 }
 
@@ -113,6 +167,9 @@ pub(super) fn rival_before(
         return None;
     }
     let stop = stop_under_limit(&queues.cursors, picker, bucket);
+    // New channels have been idle for ever, and would hide the others.
+    let orders = [ChannelOrder::LongestIdle, ChannelOrder::Oldest];
+    let orders = &orders[..if cx.has(Feature::BestItemFirst) { 2 } else { 1 }];
     let mut may_take = |other: &Slot<Channel>| {
         cx.work.spend(picker.row_cost);
         may_take(&queues.channels, queues.state(picker.queue), picker, *other)
@@ -124,7 +181,12 @@ pub(super) fn rival_before(
         match sorted_by_turn(queues.state(picker.queue), picker).and_then(|pools| pools.get(&key)) {
             Some(sorted) => in_turn(sorted, stop).take(RIVALS).find(&mut may_take),
             // In a round robin, the channel that was served longest ago is next.
-            None => pool.in_order(ChannelOrder::LongestIdle).iter().map(|rank| rank.2).take(RIVALS).find(&mut may_take),
+            None => {
+                let first = |order: &ChannelOrder| {
+                    pool.in_order(*order).iter().map(|rank| rank.2).take(RIVALS).find(&mut may_take)
+                };
+                orders.iter().filter_map(first).min_by_key(|other| turn_after(&queues.channels, picker, stop, *other))
+            }
         }
     });
     firsts
@@ -171,7 +233,42 @@ pub(super) fn next_of_each_weight(
     pools.take(WEIGHTS).filter_map(|(_, sorted)| in_turn(sorted, stop).next()).collect()
 }
 
-impl Picker<'_> {
+/// For each of the largest weights above `amount` that the bucket blocks: the next channel in the picker's order that `is_wanted`.
+pub(super) fn next_blocked(
+    state: &QueueState,
+    picker: &Picker<'_>,
+    (bucket, amount): (Id, u64),
+    stop: Option<Stop>,
+    mut is_wanted: impl FnMut(Slot<Channel>) -> bool,
+) -> Vec<Slot<Channel>> {
+    let order = picker.pool_order().unwrap_or(ChannelOrder::LongestIdle);
+    let next = |(key, pool): (PoolKey, &Pool)| match sorted_by_turn(state, picker).and_then(|pools| pools.get(&key)) {
+        Some(sorted) => in_turn(sorted, stop).take(RIVALS).find(|channel| is_wanted(*channel)),
+        None => pool.in_order(order).iter().map(|rank| rank.2).take(RIVALS).find(|channel| is_wanted(*channel)),
+    };
+    state
+        .pools
+        .heavier(bucket, amount)
+        .filter(|(_, pool)| !pool.channels.is_empty())
+        .take(WEIGHTS)
+        .filter_map(next)
+        .collect()
+}
+
+impl<'a> Picker<'a> {
+    /// A picker that stands where the last dequeue of this kind has stopped.
+    pub(super) fn with_cursor(queues: &Queues, queue: Slot<QueueRow>, dequeue: &'a Dequeue, cx: &mut Context) -> Self {
+        let mut picker = Self::new(queue, dequeue, queues.state(queue), &mut cx.work);
+        picker.start_at(&cursor_names(&queues.queues, queue, dequeue, cx), &queues.cursors, cx);
+        picker
+    }
+
+    /// `names` is the result of [`cursor_names`].
+    pub(super) fn start_at(&mut self, names: &[CursorName], cursors: &Cursors, cx: &Context) {
+        self.cursor = names.iter().find_map(|name| cursors.last(name));
+        self.own_cursor = names.first().filter(|_| cx.has(Feature::TurnsUnderLimits)).cloned();
+    }
+
     fn cursor_of_limit(&self, bucket: Id) -> Option<CursorName> {
         self.own_cursor.as_ref().map(|own| own.for_conditions(bucket.as_bytes()))
     }

@@ -189,11 +189,20 @@ pub(super) fn may_take(
     picker: &Picker<'_>,
     channel: Slot<Channel>,
 ) -> bool {
-    let Some(row) = channels.get(channel) else { return false };
-    let QueueState { pools, index, .. } = state;
+    let is_available =
+        |row: &Channel| row.state.pool_entry.is_some() && row.blocked_by.is_none_or(|by| state.pools.is_open(by));
+    channels.get(channel).is_some_and(is_available) && wants(channels, state, picker, channel)
+}
+
+/// Whether the consumer wants a stored channel, even if that is blocked.
+pub(super) fn wants(
+    channels: &Table<Channel>,
+    state: &QueueState,
+    picker: &Picker<'_>,
+    channel: Slot<Channel>,
+) -> bool {
+    let row = &channels[channel];
     row.queue == picker.queue
-        && row.state.pool_entry.is_some()
-        && row.blocked_by.is_none_or(|blocked_by| pools.is_open(blocked_by))
         && tolerates(&picker.dequeue.tolerations, row.taints())
-        && index.matches(channel.doc(), &picker.compiled)
+        && state.index.matches(channel.doc(), &picker.compiled)
 }

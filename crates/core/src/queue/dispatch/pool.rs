@@ -18,7 +18,7 @@ use std::{
 };
 
 use roaring::RoaringBitmap;
-use willow_model::Revision;
+use willow_model::{Id, Revision};
 use willow_query::Index;
 
 use super::{
@@ -234,6 +234,12 @@ impl Pools {
         let start = first.blocked_by.map_or(Bound::Unbounded, Bound::Included);
         let blocked = self.blocked.range((start, Bound::Unbounded)).map(|(blocked_by, set)| (Some(*blocked_by), set));
         ready.into_iter().chain(blocked).flat_map(pools_of).filter(move |(key, _)| *key >= first)
+    }
+
+    /// The pools that a bucket blocks for more than `amount`, the heaviest first.
+    pub(in crate::queue) fn heavier(&self, bucket: Id, amount: u64) -> impl Iterator<Item = (PoolKey, &Pool)> {
+        let [least, most] = [amount.saturating_add(1), u64::MAX].map(|weight| BlockedBy::Limit { bucket, weight });
+        self.blocked.range(least..=most).rev().flat_map(|(blocked_by, set)| pools_of((Some(*blocked_by), set)))
     }
 
     /// How many channels are in these pools.

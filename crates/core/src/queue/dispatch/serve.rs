@@ -22,6 +22,7 @@ use super::{
     contention::{Opening, serve_in_order},
     heavy_items::reserve_after_request,
     oversized_items::start_oversized_rechecks,
+    sides::{COMPARED, give_turn},
     take_items::Scope,
     takers::{Served, draw_like, find_taker, receiver, serve_consumer},
 };
@@ -90,14 +91,20 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         start_oversized_rechecks(queues, limiter, cx);
     }
     let aside = cx.work.set_aside();
-    let mut has_new_capacity = true;
+    let (mut has_new_capacity, mut owed) = (true, None);
     loop {
         let mut is_done = true;
         for claim in queues.waiting_claims.take_cancelled() {
             limiter.cancel_claim(claim, cx);
             is_done = false;
         }
-        for (bucket, weight) in limiter.take_buckets_with_capacity(cx) {
+        let with_capacity = limiter.take_buckets_with_capacity(cx);
+        if !with_capacity.is_empty() && queues.consumers.len() > 1 && cx.has(Feature::BestItemFirst) {
+            let offered = queues.offers.channels.iter().take(COMPARED);
+            let offered: Vec<_> = offered.filter_map(|slot| Some(queues.channels.get(*slot)?.queue)).collect();
+            owed = give_turn(queues, &with_capacity, &offered, cx);
+        }
+        for (bucket, weight) in with_capacity {
             open_sets_of_bucket(queues, (bucket, weight), Slot::MIN, limiter, cx);
             (is_done, has_new_capacity) = (false, true);
         }
@@ -110,7 +117,7 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
             is_done = false;
         }
         if std::mem::take(&mut has_new_capacity) && limiter.has_limits() && cx.has(Feature::BestItemFirst) {
-            serve_in_order(queues, openings(queues), limiter, cx);
+            serve_in_order(queues, owed.take(), openings(queues, cx), limiter, cx);
             continue;
         }
         if let Some(channel) = queues.offers.channels.pop_front() {
@@ -130,8 +137,11 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
     cx.work.give_back(aside);
 }
 
-/// What has just become available in each queue. Empty if that is only one channel.
-fn openings(queues: &Queues) -> BTreeMap<Slot<QueueRow>, Vec<Opening>> {
+/// What has just become available in each queue. Empty if that is only one channel, or if nobody competes for it.
+fn openings(queues: &Queues, cx: &mut Context) -> BTreeMap<Slot<QueueRow>, Vec<Opening>> {
+    if queues.consumers.len() < 2 || cx.work.is_spent() {
+        return BTreeMap::new();
+    }
     let Offers { channels, queues: whole, .. } = &queues.offers;
     let mut openings: BTreeMap<_, Vec<_>> = whole.iter().map(|queue| (*queue, vec![Opening::All])).collect();
     for (queue, blocked_by) in queues.blocked_sets.newly_open() {
@@ -142,6 +152,7 @@ fn openings(queues: &Queues) -> BTreeMap<Slot<QueueRow>, Vec<Opening>> {
             openings.entry(channel.queue).or_default().push(Opening::Channel(slot));
         }
     }
+    cx.work.spend(openings.values().map(Vec::len).sum());
     openings
 }
 

@@ -10,18 +10,17 @@ use willow_model::{Id, KeyValues};
 use super::{
     crash_suspects::delay_suspect,
     fair_keys::use_fair_key,
-    fair_search,
-    heavy_items::reserve_for_heavier,
-    limit_turns::{note_blocked, note_turn, rival_before},
+    heavy_items::{reserve, reserve_for_heavier},
+    limit_turns::{cursor_names, is_next_in_turn, note_blocked, note_turn, rival_before},
     oversized_items::{restore_oversized_item, set_aside_next_item},
     owners::{owner_before, request_for_lease, want_back, want_back_if_wanted},
     pick_channel::pick_channel,
     picker::{Pick, Picker},
-    waiting_claims::wait_if_limits_alternate,
+    sides::takers_of,
+    waiting_claims::note_blocking_limit,
 };
 use crate::{
-    Context,
-    cursor::CursorName,
+    Context, Feature, WaiterId,
     declaration::ApplyCost,
     limiter::{Denied, Limiter},
     limits,
@@ -70,8 +69,36 @@ pub(in crate::queue) enum Scope {
     Offered(Slot<Channel>),
     /// Like `Offered`, but it stops after one try.
     Best(Slot<Channel>),
+    /// Like `Best`, unless an older consumer than this one wants what it picks.
+    Unshared(Slot<Channel>, WaiterId),
     /// This channel, and no other.
     Only(Slot<Channel>),
+    /// Like `Only`, for the work of a share, which uses up no turn.
+    Owner(Slot<Channel>),
+}
+
+impl Scope {
+    fn pick(self, queues: &mut Queues, picker: &mut Picker<'_>, has_tried: bool, cx: &mut Context) -> Pick {
+        match self {
+            Self::Only(_) | Self::Owner(_) if has_tried => Pick::Nothing,
+            Self::Only(channel) | Self::Owner(channel) => Pick::Channel(channel),
+            Self::Best(_) | Self::Unshared(..) if has_tried => Pick::Later,
+            _ if has_tried && cx.work.is_spent() => Pick::Later,
+            _ => pick_channel(queues, picker, cx),
+        }
+    }
+
+    /// The channel that is known to match.
+    pub(super) const fn channel(self) -> Option<Slot<Channel>> {
+        match self {
+            Self::All => None,
+            Self::Offered(channel)
+            | Self::Best(channel)
+            | Self::Unshared(channel, _)
+            | Self::Only(channel)
+            | Self::Owner(channel) => Some(channel),
+        }
+    }
 }
 
 /// The result of taking items.
@@ -124,20 +151,13 @@ pub(in crate::queue) fn take_items(
     let mut picker = Picker::new(queue, dequeue, queues.state(queue), &mut cx.work);
     (picker.seed, picker.entropy) = (seed, mix(cx.entropy, seed));
     let cursors = cursor_names(&queues.queues, queue, dequeue, cx);
-    picker.cursor = cursors.iter().find_map(|name| queues.cursors.last(name));
-    picker.own_cursor = cursors.first().filter(|_| cx.has(crate::Feature::TurnsUnderLimits)).cloned();
-    picker.offered = if let Scope::Offered(channel) | Scope::Best(channel) = scope { Some(channel) } else { None };
+    picker.start_at(&cursors, &queues.cursors, cx);
+    picker.offered = scope.channel();
     picker.scan = scan.map(|scan| *scan);
     let (mut bytes, mut tries) = (0, 0);
     let request = request_for_lease(dequeue, limiter, cx);
     while taken.items.len() < dequeue.items_at_once() && bytes < DEQUEUE_BYTES {
-        let pick = match scope {
-            Scope::Only(_) if tries > 0 => Pick::Nothing,
-            Scope::Only(channel) => Pick::Channel(channel),
-            _ if tries > 0 && (cx.work.is_spent() || matches!(scope, Scope::Best(_))) => Pick::Later,
-            _ => pick_channel(queues, &mut picker, cx),
-        };
-        let channel = match pick {
+        let picked = match scope.pick(queues, &mut picker, tries > 0, cx) {
             Pick::Channel(channel) => channel,
             Pick::Nothing => break,
             Pick::Later => {
@@ -146,12 +166,16 @@ pub(in crate::queue) fn take_items(
             }
         };
         tries += 1;
-        let picked = channel;
-        let (channel, takes_turn) = if matches!(scope, Scope::Only(_)) {
-            (picked, true)
-        } else {
-            instead_of(queues, picked, &picker, limiter, cx)
+        let (channel, takes_turn) = match scope {
+            Scope::Only(_) => (picked, true),
+            Scope::Owner(_) => (picked, false),
+            _ => instead_of(queues, picked, &picker, limiter, cx),
         };
+        if let Scope::Unshared(_, oldest) = scope
+            && takers_of(queues, channel, cx).first().is_some_and(|(first, _)| *first < oldest)
+        {
+            break;
+        }
         let (counter, windows) = match try_channel(queues, channel, dequeue, &mut picker, limiter, cx) {
             Claim::Granted(counter, windows) => (counter, windows),
             Claim::PickAgain => continue,
@@ -191,15 +215,13 @@ fn instead_of(
     cx: &mut Context,
 ) -> (Slot<Channel>, bool) {
     let owner = owner_before(queues, picker.queue, picked, picker.dequeue, limiter, cx);
-    let owed = || {
-        queues
-            .waiting_claims
-            .owed_channel(&queues.channels, &queues.queue_states, picker, cx)
-            .filter(|owed| *owed != picked)
-    };
-    match owner.or_else(owed) {
-        Some(out_of_turn) => (out_of_turn, false),
-        None => (rival_before(queues, picked, picker, cx).unwrap_or(picked), true),
+    if let Some(owner) = owner {
+        return (owner, false);
+    }
+    match queues.waiting_claims.owed_channel(&queues.channels, &queues.queue_states, picker, cx) {
+        Some(owed) if owed != picked => (owed, false),
+        Some(_) if cx.has(Feature::BestItemFirst) => (picked, true),
+        _ => (rival_before(queues, picked, picker, cx).unwrap_or(picked), true),
     }
 }
 
@@ -224,9 +246,12 @@ fn try_channel(
         return Claim::NeedsFreeSlot;
     }
     let contested = reserve_for_heavier(queues, channel, picker, limiter, cx);
+    let is_in_turn = !cx.has(Feature::BestItemFirst) || !is_out_of_turn(queues, channel, limiter, cx);
     let blocked_by = match claim_capacity(queues, channel, limiter, cx) {
         Ok((counter, windows)) => {
-            note_turn(queues, channel, contested, picker, cx);
+            if is_in_turn {
+                note_turn(queues, channel, contested, picker, cx);
+            }
             return Claim::Granted(counter, windows);
         }
         Err(blocked_by) => blocked_by,
@@ -238,12 +263,21 @@ fn try_channel(
             return Claim::PickAgain;
         }
         note_blocked(queues, bucket, weight, picker, cx);
-        wait_if_limits_alternate(queues, channel, bucket, limiter, cx);
+        let is_next = is_next_in_turn(queues, bucket, picker, cx);
+        if note_blocking_limit(queues, channel, bucket, is_next) {
+            reserve(queues, (channel, bucket), picker, limiter, cx);
+        }
         want_back(queues, channel, limiter, cx);
     }
     queues.block_channel(channel, blocked_by, limiter);
     picker.blocked(queues.channel_row(channel));
     Claim::PickAgain
+}
+
+/// Whether a reservation or a share admits the next item of a channel. If that moved a cursor, it would skip the channels in between.
+fn is_out_of_turn(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &Context) -> bool {
+    queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.waiter.is_some() || history.is_owed)
+        || limiter.has_shares() && limiter.is_guaranteed(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms)
 }
 
 /// Whether the next item of a channel has only one attempt left, or a maximum runtime that would pass while it is prefetched.
@@ -279,27 +313,6 @@ fn claim_capacity(
     }
 }
 
-/// The cursors that the order moves. The first one that is known says where to start.
-fn cursor_names(
-    queue_rows: &Table<QueueRow>,
-    queue: Slot<QueueRow>,
-    dequeue: &Dequeue,
-    cx: &Context,
-) -> Vec<CursorName> {
-    // A new queue with the same name has its own cursors.
-    let queue = queue_rows[queue].created.0.to_be_bytes();
-    match &dequeue.order {
-        Order::RoundRobin { cursor } if cx.has(crate::Feature::CursorsByQuery) => {
-            let wanted = blake3::hash(&super::consumer_groups::key(dequeue));
-            let shared = CursorName::new(&queue, cursor);
-            vec![shared.for_conditions(&wanted.as_bytes()[..16]), shared]
-        }
-        Order::RoundRobin { cursor } => vec![CursorName::new(&queue, cursor)],
-        Order::Fair(fair) => fair_search::cursor_names(queue, &fair.key, dequeue, cx.version).into(),
-        Order::Oldest | Order::Priority | Order::Random | Order::LongestIdle | Order::By(_) => vec![],
-    }
-}
-
 /// An item in flight, as shown to its consumer.
 pub(in crate::queue) fn delivery_view(queues: &Queues, slot: Slot<Item>, cx: &Context) -> Option<Delivery> {
     let item @ Item { state: State::InFlight(lease), .. } = queues.item_row(slot) else { return None };
@@ -326,6 +339,6 @@ pub(in crate::queue) fn delivery_view(queues: &Queues, slot: Slot<Item>, cx: &Co
         details,
         is_last_attempt: item.is_last_attempt(item.attempts),
         job: item.options.job.clone(),
-        is_versioned: item.is_versioned() && cx.has(crate::Feature::CurrentJobs),
+        is_versioned: item.is_versioned() && cx.has(Feature::CurrentJobs),
     })
 }

@@ -6,7 +6,7 @@
 //!  delivered to the consumer that waits longest ◄── both keep capacity free for it ◄────────┘
 //! ```
 //! Without this, the channel would only be served if both limits happen to have capacity at the same moment. Channels that
-//! need just one of them would take every bit of capacity. If no consumer wants the channel when its claim is ready, the
+//! need just one of them would take every bit of capacity. A channel that keeps losing its turn under one limit waits there, too. If no consumer wants the channel when its claim is ready, the
 //! claim is cancelled: capacity is never kept without a consumer. The channel is then *owed* the next delivery. Otherwise, an order
 //! with turns would give the capacity that has just added up to whichever channel is next.
 
@@ -22,7 +22,7 @@ use crate::{
         PauseKind, Queues,
         state::{
             pauses::pause_of,
-            rows::{BlockedBy, Channel, LimitHistory, QueueRow},
+            rows::{BlockedBy, Channel, LimitHistory, PoolEntry, QueueRow},
             tables::QueueStates,
         },
     },
@@ -61,7 +61,11 @@ impl WaitingClaims {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.channels.len() >= WAITING_CLAIMS_MAX
+        !self.has_room_for(1)
+    }
+
+    pub(super) fn has_room_for(&self, claims: usize) -> bool {
+        self.channels.len() + claims <= WAITING_CLAIMS_MAX
     }
 
     pub(super) fn take_cancelled(&mut self) -> Vec<WaiterId> {
@@ -122,15 +126,20 @@ impl WaitingClaims {
     }
 }
 
-/// A consumer wants the channel, but this limit blocks it. If it was another limit before, again and again, the
-/// claim waits in the wait queue from now on.
-pub(super) fn wait_if_limits_alternate(
-    queues: &mut Queues,
-    slot: Slot<Channel>,
-    bucket: Id,
-    limiter: &mut Limiter,
-    cx: &mut Context,
-) {
+/// The pool entry of a channel that is not paused, and whose claim is in no wait queue.
+pub(super) fn entry_without_claim(queues: &Queues, slot: Slot<Channel>, cx: &mut Context) -> Option<PoolEntry> {
+    let channel = queues.channel_row(slot);
+    let has_claim = channel.limit_history.as_ref().is_some_and(|history| history.waiter.is_some());
+    let is_paused = queues.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
+    channel
+        .state
+        .pool_entry
+        .filter(|_| !has_claim && !is_paused && pause_of(&queues.channels, &queues.queue_states, slot, cx).is_none())
+}
+
+/// A consumer wants the channel, but this limit blocks it. True if its claim must wait in the wait queue from now on, because again and
+/// again it was another limit before, or the channel `is_next` and others have taken the capacity.
+pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, bucket: Id, is_next: bool) -> bool {
     let channel = queues.channel_row(slot);
     let history = channel.limit_history.as_deref().copied();
     let before = match channel.blocked_by {
@@ -138,14 +147,12 @@ pub(super) fn wait_if_limits_alternate(
         _ => history.map(|history| history.bucket),
     };
     let is_waiting = history.is_some_and(|history| history.waiter.is_some());
-    if is_waiting || before.is_none_or(|before| before == bucket) {
-        return;
+    if is_waiting || before.is_none_or(|before| before == bucket && !is_next) {
+        return false;
     }
     let changes = history.map_or(0, |history| history.changes) + 1;
     queues.waiting_claims.change_limit_history(&mut queues.channels, slot, bucket, |history| history.changes = changes);
-    if changes >= LIMIT_CHANGES_MIN && !queues.waiting_claims.is_full() {
-        join_wait_queue(queues, slot, bucket, limiter, cx);
-    }
+    changes >= LIMIT_CHANGES_MIN && !queues.waiting_claims.is_full()
 }
 
 /// Lets the claim of a channel that this bucket blocks wait in the wait queues of all its limits.

@@ -261,7 +261,7 @@ impl Candidate {
 
 /// The queues with channels that a limit has blocked, and how many items wait in them.
 fn blocked_channels(queues: &Queues, bucket: Id) -> impl Iterator<Item = (&QueueRow, u64)> {
-    queues.blocked_sets.closed_by(bucket).map(|(queue, blocked_by)| {
+    queues.blocked_sets.closed_by(bucket, 0).map(|(queue, blocked_by)| {
         (queues.queue_row(queue), queues.state(queue).pools.blocked_set(blocked_by).map_or(0, |set| set.items()))
     })
 }

@@ -18,21 +18,21 @@ use crate::support::{
 };
 
 /// Workers that wait again as soon as they have a reply.
-struct Workers {
-    bench: Bench,
+pub(super) struct Workers {
+    pub(super) bench: Bench,
     waiting: BTreeMap<WaiterId, Dequeue>,
-    running: Vec<Delivery>,
-    starts: Vec<String>,
+    pub(super) running: Vec<Delivery>,
+    pub(super) starts: Vec<String>,
 }
 
 impl Workers {
-    fn new(mut bench: Bench, requests: impl IntoIterator<Item = Dequeue>) -> Self {
+    pub(super) fn new(mut bench: Bench, requests: impl IntoIterator<Item = Dequeue>) -> Self {
         let waiting = requests.into_iter().map(|request| (bench.wait(request.clone()), request)).collect();
         Self { bench, waiting, running: vec![], starts: vec![] }
     }
 
     /// Notes what the last command has started.
-    fn receive(&mut self) {
+    pub(super) fn receive(&mut self) {
         let (mut started, mut served) = (Vec::new(), Vec::new());
         for (waiter, reply) in self.bench.logged.take_resolved() {
             started.extend(deliveries_of(reply));
@@ -61,7 +61,7 @@ fn deliveries_of(reply: Reply) -> Vec<Delivery> {
     deliveries
 }
 
-fn worker(query: &str, order: Order) -> Dequeue {
+pub(super) fn worker(query: &str, order: Order) -> Dequeue {
     Dequeue { order, ..dequeue(query, 100, 60_000) }
 }
 
@@ -72,7 +72,7 @@ fn limited_to(limit: u64) -> Bench {
 }
 
 /// Guarantees one slot to these key values.
-fn add_share(bench: &mut Bench, key_values: &str) {
+pub(super) fn add_share(bench: &mut Bench, key_values: &str) {
     let (rule, key_values) = (Selector::Name("db".into()), pattern(key_values));
     let share = CreateOverride {
         rule,
@@ -85,13 +85,17 @@ fn add_share(bench: &mut Bench, key_values: &str) {
     bench.apply(share).expect("a new share");
 }
 
-/// The items that start in a random run, in which the workers with these queries divide the shards 0 to 2. Nobody wants shard 3.
-fn starts(seed: u64, queries: &[&str]) -> Vec<String> {
-    let mut state = seed;
-    let mut draw = |below: u64| {
+/// Draws a number below its argument.
+pub(super) fn dice(mut state: u64) -> impl FnMut(u64) -> u64 {
+    move |below| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) % below
-    };
+    }
+}
+
+/// The items that start in a random run, in which the workers with these queries divide the shards 0 to 2. Nobody wants shard 3.
+fn starts(seed: u64, queries: &[&str]) -> Vec<String> {
+    let mut draw = dice(seed);
     let mut bench = limited_to(1);
     bench.rule("tenants", "tenant=*", 1 + draw(2));
     let mut workers = Workers::new(bench, queries.iter().map(|query| worker(query, Order::Priority)));
@@ -101,9 +105,11 @@ fn starts(seed: u64, queries: &[&str]) -> Vec<String> {
             0..4 => {
                 let items = (0..=draw(3)).map(|number| {
                     let keys = format!("pool=db tenant={} shard={} n={}", draw(3), draw(4), draw(channels));
-                    let new = if draw(2) == 0 { updatable } else { item };
-                    let priority = Some(i32::from(draw(4) == 0));
-                    with(new(&keys, &format!("{step}.{number}")), |options| options.priority = priority)
+                    let (kind, priority) = (draw(3), Some(i32::from(draw(4) == 0)));
+                    with(item(&keys, &format!("{step}.{number}")), |options| {
+                        (options.updatable, options.in_order) = (Some(kind == 0), Some(kind == 1));
+                        options.priority = priority;
+                    })
                 });
                 workers.bench.try_enqueue(items.collect());
             }
@@ -199,7 +205,7 @@ fn starts_of_two(channels: u32, orders: [Order; 2], second_queue: &str) -> Strin
     workers.starts.concat()
 }
 
-fn orders() -> [Order; 6] {
+pub(super) fn orders() -> [Order; 6] {
     [
         Order::Priority,
         Order::Oldest,
