@@ -82,7 +82,7 @@ impl Limiter {
     }
 
     /// Whether this bucket has capacity for a claim of this weight; true for a bucket that is gone.
-    pub(in crate::limiter) fn has_capacity(&self, bucket: BucketId, weight: u64, now_ms: u64) -> bool {
+    pub(crate) fn has_capacity(&self, bucket: BucketId, weight: u64, now_ms: u64) -> bool {
         let bucket = self.known_buckets.get(&bucket).and_then(|known| known.bucket);
         bucket.is_none_or(|slot| weight <= self.capacity_for_newcomers(slot, now_ms))
     }

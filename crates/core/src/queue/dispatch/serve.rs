@@ -102,7 +102,7 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         if !with_capacity.is_empty() && queues.consumers.len() > 1 && cx.has(Feature::BestItemFirst) {
             let offered = queues.offers.channels.iter().take(COMPARED);
             let offered: Vec<_> = offered.filter_map(|slot| Some(queues.channels.get(*slot)?.queue)).collect();
-            owed = give_turn(queues, &with_capacity, &offered, cx);
+            owed = give_turn(queues, &with_capacity, &offered, limiter, cx);
         }
         for (bucket, weight) in with_capacity {
             open_sets_of_bucket(queues, (bucket, weight), Slot::MIN, limiter, cx);

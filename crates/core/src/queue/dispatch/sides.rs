@@ -11,6 +11,7 @@ use super::{channel_order::ChannelOrder, limit_turns::cursor_of_side, waiting_cl
 use crate::{
     Context, WaiterId,
     cursor::{CursorName, Stop},
+    limiter::Limiter,
     queue::{
         Queues,
         state::rows::{BlockedBy, Channel, QueueRow},
@@ -54,6 +55,7 @@ pub(super) fn give_turn(
     queues: &mut Queues,
     buckets: &[(Id, u64)],
     offered: &[Slot<QueueRow>],
+    limiter: &Limiter,
     cx: &mut Context,
 ) -> Option<OwedTurn> {
     let buckets: Vec<_> = buckets.chunk_by(|a, b| a.0 == b.0).map(|weights| weights[0].0).take(COMPARED).collect();
@@ -66,7 +68,12 @@ pub(super) fn give_turn(
         if cx.work.is_spent() {
             return None;
         }
-        let blocked = blocked_channels(queues, (bucket, 0), cx);
+        let mut blocked = blocked_channels(queues, (bucket, 0), cx);
+        // A set can also open without capacity, which must not use up a turn.
+        blocked.retain(|it| {
+            let blocked_by = queues.channel_row(it.channel).blocked_by;
+            matches!(blocked_by, Some(BlockedBy::Limit { weight, .. }) if limiter.has_capacity(bucket, weight, cx.now_ms))
+        });
         sides.extend(sides_of(queues, &blocked, bucket, cx));
     }
     let is_oldest = |side: &Side| offered.is_empty() && sides.iter().all(|other| side.oldest <= other.oldest);

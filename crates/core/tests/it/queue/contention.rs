@@ -373,3 +373,29 @@ fn reservations_for_a_stream_of_heavy_items_starve_no_other_worker() {
         );
     }
 }
+
+#[test]
+fn light_and_heavy_items_take_turns_if_each_has_several_workers() {
+    for (light, heavy) in orders()[1..].iter().flat_map(|light| orders().map(|heavy| (light.clone(), heavy))) {
+        let request = |kind: &str, order: &Order| Dequeue {
+            max_items: 1,
+            ..worker(&format!("tenant = {kind:?}"), order.clone())
+        };
+        let mut bench = limited_to(3);
+        bench.try_enqueue(vec![item("pool=db tenant=a", "a"); 50]);
+        bench.try_enqueue(vec![with(item("pool=db tenant=H", "H"), |options| options.weight = Some(3)); 50]);
+        let first = bench.take(request("H", &heavy));
+        let mut workers = Workers::new(
+            bench,
+            [request("a", &light), request("a", &light), request("H", &heavy), request("H", &heavy)],
+        );
+        workers.start(first);
+        for _ in 0..30 {
+            let done = workers.running.remove(0);
+            workers.bench.ack(&done);
+            workers.receive();
+        }
+        let starts = workers.starts.concat();
+        assert!(["a", "H"].iter().all(|kind| starts.matches(kind).count() >= 7), "{light:?}, {heavy:?}: {starts}");
+    }
+}

@@ -50,6 +50,8 @@ struct Scenario {
     owner: Option<usize>,
     /// Whether the first limit is a rate limit.
     is_rate: bool,
+    /// How many each pool has.
+    workers: usize,
 }
 
 impl Scenario {
@@ -72,7 +74,7 @@ impl Scenario {
         });
         let streams: Vec<_> = streams.collect();
         let owner = (draw(4) == 0).then(|| draw(streams.len() as u64) as usize);
-        Self { pools, streams, owner, is_rate: draw(4) == 0 }
+        Self { pools, streams, owner, is_rate: draw(4) == 0, workers: 1 + (draw(3) as usize) }
     }
 
     fn queue_of(&self, stream: usize) -> Selector {
@@ -92,7 +94,7 @@ impl Scenario {
             batch: pool.takes_batches.then(|| Box::new(BatchOptions { fill_ms: FILL_MS, key: None })),
             ..worker(&format!("workers = {number}"), pool.order.clone())
         });
-        Workers::new(bench, requests)
+        Workers::new(bench, requests.flat_map(|request| vec![request; self.workers]))
     }
 
     fn add(&self, workers: &mut Workers, stream: usize, number: u64) {
