@@ -55,11 +55,9 @@ func deletedAfterCrash(s *stage) string {
 func fixWithoutController(s *stage) string {
 	s.running("web", deadline(3))
 	s.setImage("web", bad)
+	// Each recheck has a new item, so its attempts do not show this.
 	s.until("it has failed several times", func() bool {
-		for _, item := range s.items(willow.ItemStateDelayed, willow.ItemStateWaiting) {
-			return item.Attempts > 2
-		}
-		return false
+		return strings.Count(s.run(`willow history query deployments 'namespace = "%s"'`, s.namespace), "failed") > 2
 	})
 	s.killControllers()
 	s.setImage("web", good+"-2")
