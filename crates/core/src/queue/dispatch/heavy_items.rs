@@ -4,7 +4,7 @@
 //!  a light item is about to get capacity ──► does the same limit block a heavier one that is ahead of it?
 //!                                                 └─ yes ─► its claim joins the wait queue, so free capacity adds up for it
 //! ```
-//! [`super::overtaken`] says which one is ahead. Only being overtaken causes a reservation. So items of equal weight are always delivered in the order of their consumers.
+//! [`super::overtaken`] says which one is ahead. [`super::waiting_claims`] has the other reasons for a reservation.
 
 use std::collections::BTreeSet;
 

@@ -6,8 +6,8 @@
 //!  delivered to the consumer that waits longest ◄── both keep capacity free for it ◄────────┘
 //! ```
 //! Without this, the channel would only be served if both limits happen to have capacity at the same moment. Channels that
-//! need just one of them would take every bit of capacity. A channel that keeps losing its turn under one limit waits there, too. If no consumer wants the channel when its claim is ready, the
-//! claim is cancelled: capacity is never kept without a consumer. The channel is then *owed* the next delivery. Otherwise, an order
+//! need just one of them would take every bit of capacity. A channel that keeps losing its turn under one limit waits there, too.
+//! If no consumer wants the channel when its claim is ready, the claim is cancelled. The channel is then *owed* the next delivery. Otherwise, an order
 //! with turns would give the capacity that has just added up to whichever channel is next.
 
 use std::collections::{BTreeMap, BTreeSet};
