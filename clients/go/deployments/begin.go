@@ -108,9 +108,6 @@ func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.
 	if err := r.checkRoom(ctx, item.Item); err != nil {
 		return err
 	}
-	if err := r.checkOrder(ctx, item.Item); err != nil {
-		return err
-	}
 	slot.version = waitingVersion(r.kind, object)
 	return slot.renew(ctx, r.queue, item)
 }

@@ -11,12 +11,8 @@ import (
 )
 
 // checkOrder fails if a start, which has this item, would take the slot of one that is before it, and was postponed for lack of room.
-// Otherwise, the first delay to end would win. It fails once, which gives each of those another try: they may still lack room.
-func (r *rollouts) checkOrder(ctx context.Context, item willow.ID) error {
-	key := [...]string{string(item), "has yielded"}
-	if _, hasYielded := r.written.Get(key); hasYielded {
-		return nil
-	}
+// Otherwise, the first delay to end would win. Those that still lack room beside the `running` rollouts without a slot hold nobody back.
+func (r *rollouts) checkOrder(ctx context.Context, item willow.ID, running []willow.ItemInfo) error {
 	page, err := r.queue.Query(ctx, &willow.Search{Limit: mostSettled}, willow.InStates(willow.ItemStateDelayed))
 	if err != nil {
 		return err
@@ -32,9 +28,14 @@ func (r *rollouts) checkOrder(ctx context.Context, item willow.ID) error {
 	earlier = slices.DeleteFunc(earlier, func(other willow.ItemInfo) bool {
 		return other.Priority < start.Priority || other.Priority == start.Priority && other.Age <= start.Age
 	})
-	if err := r.leaveRoom(ctx, item, earlier); !errors.Is(err, errNotRegained) {
+	if err := r.leaveRoom(ctx, start, start, slices.Concat(running, earlier)); !errors.Is(err, errNotRegained) {
 		return err
 	}
-	r.written.Set(key, nil, 3*compareEvery)
+	earlier = slices.DeleteFunc(earlier, func(other willow.ItemInfo) bool {
+		return errors.Is(r.leaveRoom(ctx, &other, start, running), errNotRegained)
+	})
+	if err := r.leaveRoom(ctx, start, start, slices.Concat(running, earlier)); !errors.Is(err, errNotRegained) {
+		return err
+	}
 	return fmt.Errorf("%w: others have waited longer for that", errNotRegained)
 }

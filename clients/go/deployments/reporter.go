@@ -124,7 +124,7 @@ func (r *reporter) report(ctx context.Context) error {
 			processRefusals.say(ctx, r.count(ctx, object))
 		}
 		explanation, err := r.queue.ExplainItem(ctx, item.ID)
-		if err != nil {
+		if err != nil || explanation.Item.State == willow.ItemStateInFlight {
 			// It may have its turn already.
 			continue
 		}

@@ -36,7 +36,8 @@ func (r *rollouts) kinds() []*rollouts {
 	return kinds
 }
 
-// checkRoom fails if a start, which has this item, would exceed a limit together with the rollouts that run without a slot.
+// checkRoom fails if a start, which has this item, would exceed a limit together with the rollouts that run without a slot, or
+// with the starts that they have postponed.
 func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	for _, kind := range r.kinds() {
 		// A kind that cannot list its objects must not stop the others for ever.
@@ -49,17 +50,22 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	if err != nil {
 		return err
 	}
-	return r.leaveRoom(ctx, item, running)
+	if len(running) > 0 {
+		start, err := r.queue.GetItem(ctx, item)
+		if err != nil {
+			return err
+		}
+		if err := r.leaveRoom(ctx, start, start, running); err != nil {
+			return err
+		}
+	}
+	return r.checkOrder(ctx, item, running)
 }
 
-// leaveRoom fails if a start, which has this item, would exceed a limit together with these others.
-func (r *rollouts) leaveRoom(ctx context.Context, item willow.ID, others []willow.ItemInfo) error {
+// leaveRoom fails if a start would exceed a limit together with these others, in place of the item that is in flight.
+func (r *rollouts) leaveRoom(ctx context.Context, start, inFlight *willow.ItemInfo, others []willow.ItemInfo) error {
 	if len(others) == 0 {
 		return nil
-	}
-	start, err := r.queue.GetItem(ctx, item)
-	if err != nil {
-		return err
 	}
 	keys := maps.Clone(start.KeyValues)
 	keys["_willow_queue_name"] = r.queue.Name()
@@ -86,7 +92,9 @@ func (r *rollouts) leaveRoom(ctx context.Context, item willow.ID, others []willo
 			if limit.Adaptive != nil {
 				limit.Limit = willow.Limit(limit.Adaptive.Limit)
 			}
-			// The usage includes the start.
+			if !mayCountIn(limit.Bucket, *inFlight) {
+				limit.Used += limit.Requested
+			}
 			sharing := slices.DeleteFunc(slices.Clone(others), func(other willow.ItemInfo) bool { return !mayCountIn(limit.Bucket, other) })
 			if len(sharing) > 0 && limit.Used+uint64(len(sharing))*limit.Requested > uint64(limit.Limit) {
 				return fmt.Errorf("%w: %s, under %s", errNotRegained, r.nameFor(start, sharing[0]), rule.Name)
