@@ -272,6 +272,7 @@ impl Space {
             Timer::ItemGroup(slot) => self.queues.expire_group(slot.row(), &mut self.cx),
             Timer::Worker(slot) => self.apps.expire_worker(slot.row(), &mut self.cx),
             Timer::Apps => self.reconcile_if_due(),
+            Timer::Claims => self.queues.check_claims(&mut self.limiter, &mut self.cx),
         }
     }
 

@@ -46,6 +46,8 @@ pub(crate) enum Timer {
     Worker(Slot<tag::Worker>),
     /// What apps declare is compared with what exists.
     Apps,
+    /// The reservations of channels are checked for workers.
+    Claims,
 }
 
 impl Timer {

@@ -13,6 +13,7 @@ pub(super) mod fair_keys;
 pub(super) mod fair_search;
 pub(super) mod further_items;
 pub(super) mod heavy_items;
+pub(super) mod lapsed_claims;
 pub(super) mod limit_turns;
 pub(super) mod match_cache;
 pub(super) mod oversized_items;

@@ -9,7 +9,7 @@ use super::{
     ChannelView, Delivery, Error, Extend, Queues, SetSchedule, Settle, Settled, WantedSegment,
     admin::{change_item, resume, set_schedule, supply_segment},
     commands::{await_result, dequeue},
-    dispatch::{consumers, serve, turns::FairKey},
+    dispatch::{consumers, lapsed_claims, serve, turns::FairKey},
     item_groups::{rows::ItemGroup, tasks},
     job, moved,
     reads::{
@@ -338,6 +338,10 @@ impl Queues {
 
     pub(crate) fn check_fair_key(&mut self, slot: Slot<FairKey>, cx: &mut Context) {
         self.fair_keys.check(&mut self.queue_states, slot, cx)
+    }
+
+    pub(crate) fn check_claims(&mut self, limiter: &mut Limiter, cx: &mut Context) {
+        lapsed_claims::check_claims(self, limiter, cx)
     }
 
     pub(crate) fn serve_consumers(&mut self, limiter: &mut Limiter, cx: &mut Context) {

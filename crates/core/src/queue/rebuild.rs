@@ -64,6 +64,7 @@ pub(super) fn rebuild(queues: &mut Queues, limiter: &mut Limiter, cx: &mut Conte
     }
     queues.offers.forget_channels();
     queues.channels.iter().for_each(|(slot, channel)| queues.waiting_claims.insert(slot, channel));
+    queues.waiting_claims.set_timer(cx);
     for (_, offer) in queues.offers.table().iter() {
         let queue = queues.channels.get(offer.channel).expect("an offer's channel is stored").queue;
         let state = &mut queues.queue_states[queue];

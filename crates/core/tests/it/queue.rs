@@ -15,6 +15,7 @@ mod group_dependents;
 mod history;
 pub(crate) mod in_steps;
 pub(crate) mod invariants_model;
+mod lapsed_reservations;
 mod lookups;
 mod picks;
 pub(crate) mod random_model;

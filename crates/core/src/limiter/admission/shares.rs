@@ -344,9 +344,21 @@ impl Limiter {
 
     /// Whether a share would allow this to a request that comes now, if the limits had capacity.
     pub(crate) fn is_guaranteed(&self, key_values: &KeyValues, demand: &Demand, now_ms: u64) -> bool {
+        self.guaranteed_under(key_values, demand, now_ms).next().is_some()
+    }
+
+    /// Whether that holds under a concurrency limit, whose capacity others have to give back.
+    pub(crate) fn may_preempt(&self, key_values: &KeyValues, demand: &Demand, now_ms: u64) -> bool {
+        self.guaranteed_under(key_values, demand, now_ms)
+            .any(|limit| self.rule_set.terms(limit).limit.per_ms().is_none())
+    }
+
+    fn guaranteed_under(&self, key_values: &KeyValues, demand: &Demand, now_ms: u64) -> impl Iterator<Item = LimitRef> {
         let target = self.target_for(key_values, demand, now_ms);
-        target.limits.iter().any(|applied| {
-            self.rest_of_share(&target, applied.limit).is_some_and(|rest| (1..=rest).contains(&applied.requested))
+        (0..target.limits.len()).filter_map(move |at| {
+            let applied = &target.limits[at];
+            let rest = self.rest_of_share(&target, applied.limit)?;
+            (1..=rest).contains(&applied.requested).then_some(applied.limit)
         })
     }
 

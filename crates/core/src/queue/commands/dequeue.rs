@@ -17,6 +17,7 @@ use crate::{
             background_search::{SEARCH_MS, extend_sweep, is_searching, search_in_background},
             batches::{give_items, reply_with_batch},
             consumers::{link_consumer, remove_consumer, return_later},
+            lapsed_claims::keep_wanted_claims,
             serve::{serve_consumers, serve_returned},
             take_items::{Scope, TakeRequest, Taken, take_items},
         },
@@ -58,6 +59,7 @@ impl Dequeue {
             validate::range("wait_ms", self.wait_ms, 0, 0)?;
             return Ok(Outcome::Dequeued(take_next(queues, queue, &self, limiter, cx)).into());
         }
+        keep_wanted_claims(queues, queue, &self, cx);
         let seed = mix(cx.entropy, 0);
         let mut taken = Taken::default();
         let is_searched_for_equals = |queues: &Queues| {
@@ -173,6 +175,7 @@ pub(super) fn take_next(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Vec<Delivery> {
+    keep_wanted_claims(queues, queue, dequeue, cx);
     serve_consumers(queues, limiter, cx);
     if is_searching(queues.queue_row(queue), queues.state(queue))
         && queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), dequeue)

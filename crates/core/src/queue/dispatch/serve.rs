@@ -134,6 +134,7 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
             break;
         }
     }
+    queues.waiting_claims.plan_checks(&mut queues.channels, cx);
     cx.work.give_back(aside);
 }
 
@@ -297,13 +298,9 @@ fn serve_ready_claim(queues: &mut Queues, claim: WaiterId, limiter: &mut Limiter
         }
         Taker::Nobody | Taker::AskFrom(_) => false,
     };
-    if !is_taken {
-        let history = queues.channel_row(slot).limit_history.as_deref().copied();
+    if !is_taken && cx.has(Feature::TurnsUnderLimits) {
+        queues.waiting_claims.give_up(&mut queues.channels, slot, false);
+    } else if !is_taken {
         queues.waiting_claims.cancel(&mut queues.channels, slot);
-        if let Some(history) = history.filter(|_| cx.has(Feature::TurnsUnderLimits)) {
-            queues
-                .waiting_claims
-                .change_limit_history(&mut queues.channels, slot, history.bucket, |history| history.is_owed = true);
-        }
     }
 }

@@ -8,7 +8,7 @@
 //! Without this, the channel would only be served if both limits happen to have capacity at the same moment. Channels that
 //! need just one of them would take every bit of capacity. A channel that keeps losing its turn under one limit waits there, too.
 //! If no consumer wants the channel when its claim is ready, the claim is cancelled. The channel is then *owed* the next delivery. Otherwise, an order
-//! with turns would give the capacity that has just added up to whichever channel is next.
+//! with turns would give the capacity that has just added up to whichever channel is next. [`super::lapsed_claims`] cancels it earlier.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,8 @@ use willow_model::Id;
 
 use super::picker::{Picker, may_take};
 use crate::{
-    Context, WaiterId,
+    Context, Feature, WaiterId,
+    context::timer::Timer,
     limiter::Limiter,
     queue::{
         PauseKind, Queues,
@@ -37,6 +38,10 @@ const WAITING_CLAIMS_MAX: usize = 1000;
 const LIMIT_CHANGES_MIN: u32 = 10;
 /// The channels that are owed a delivery, and that a dequeue looks at.
 const OWED_LOOKED_AT: usize = 16;
+/// How often a claim is checked for a worker. It lapses one to two times as long after the last one has left.
+const CHECK_EVERY_MS: u64 = 10_000;
+/// Checks are rounded up to this, so that they share entries of the log.
+const CHECK_STEP_MS: u64 = 1000;
 
 /// The channels whose claims wait in the Limiter. Derived.
 #[derive(Debug, Default)]
@@ -46,6 +51,12 @@ pub(in crate::queue) struct WaitingClaims {
     cancelled: Vec<WaiterId>,
     /// See [`LimitHistory::is_owed`].
     owed: BTreeSet<(Slot<QueueRow>, Slot<Channel>)>,
+    /// The waiting claims, by [`LimitHistory::check_ms`].
+    by_check: BTreeSet<(Option<u64>, Slot<Channel>)>,
+    /// Those with [`LimitHistory::is_unwanted`].
+    unwanted: BTreeSet<(Slot<QueueRow>, Slot<Channel>)>,
+    /// When [`Timer::Claims`] is due.
+    timer_ms: Option<u64>,
 }
 
 impl WaitingClaims {
@@ -54,6 +65,69 @@ impl WaitingClaims {
         let Some(history) = &channel.limit_history else { return };
         self.channels.extend(history.waiter.map(|claim| (claim, slot)));
         self.owed.extend(history.is_owed.then_some((channel.queue, slot)));
+        if history.waiter.is_some() {
+            self.by_check.insert((history.check_ms, slot));
+            self.unwanted.extend(history.is_unwanted.then_some((channel.queue, slot)));
+        }
+    }
+
+    /// The opposite of [`Self::insert`].
+    fn remove(&mut self, slot: Slot<Channel>, channel: &Channel) {
+        let Some(history) = &channel.limit_history else { return };
+        self.owed.remove(&(channel.queue, slot));
+        if let Some(claim) = history.waiter {
+            self.channels.remove(&claim);
+            self.by_check.remove(&(history.check_ms, slot));
+            self.unwanted.remove(&(channel.queue, slot));
+        }
+    }
+
+    /// Gives new claims their first check.
+    pub(super) fn plan_checks(&mut self, channels: &mut Table<Channel>, cx: &mut Context) {
+        while let Some((None, slot)) = self.by_check.first().copied().filter(|_| cx.has(Feature::BestItemFirst)) {
+            self.check_again(channels, slot, false, cx);
+        }
+        self.set_timer(cx);
+    }
+
+    pub(in crate::queue) fn set_timer(&mut self, cx: &mut Context) {
+        let first_ms = self.by_check.range((Some(0), Slot::MIN)..).next().and_then(|(at_ms, _)| *at_ms);
+        if first_ms != self.timer_ms {
+            cx.timers.reset(Timer::Claims, std::mem::replace(&mut self.timer_ms, first_ms), first_ms);
+        }
+    }
+
+    pub(super) fn timer_has_fired(&mut self) {
+        self.timer_ms = None;
+    }
+
+    /// A channel whose claim is to be checked, and whether the last check has found no worker.
+    pub(super) fn due(&self, channels: &Table<Channel>, now_ms: u64) -> Option<(Slot<Channel>, bool)> {
+        let (_, slot) = *self.by_check.range((Some(0), Slot::MIN)..=(Some(now_ms), Slot::MAX)).next()?;
+        Some((slot, self.unwanted.contains(&(channels[slot].queue, slot))))
+    }
+
+    pub(super) fn unwanted(&self, queue: Slot<QueueRow>) -> Vec<Slot<Channel>> {
+        self.unwanted.range((queue, Slot::MIN)..=(queue, Slot::MAX)).map(|(_, slot)| *slot).collect()
+    }
+
+    pub(super) fn check_again(
+        &mut self,
+        channels: &mut Table<Channel>,
+        slot: Slot<Channel>,
+        is_unwanted: bool,
+        cx: &Context,
+    ) {
+        let Some(bucket) = channels[slot].limit_history.as_ref().map(|history| history.bucket) else { return };
+        let check_ms = Some(cx.after(CHECK_EVERY_MS).div_ceil(CHECK_STEP_MS).saturating_mul(CHECK_STEP_MS));
+        self.change_limit_history(channels, slot, bucket, |it| (it.check_ms, it.is_unwanted) = (check_ms, is_unwanted));
+    }
+
+    /// Cancels a claim for which there is no worker. Its channel is owed the next delivery.
+    pub(super) fn give_up(&mut self, channels: &mut Table<Channel>, slot: Slot<Channel>, has_lapsed: bool) {
+        let Some(bucket) = channels[slot].limit_history.as_ref().map(|history| history.bucket) else { return };
+        self.cancel(channels, slot);
+        self.change_limit_history(channels, slot, bucket, |it| (it.is_owed, it.is_unwanted) = (true, has_lapsed));
     }
 
     pub(in crate::queue) fn channel_of(&self, claim: WaiterId) -> Option<Slot<Channel>> {
@@ -74,11 +148,9 @@ impl WaitingClaims {
 
     /// Forgets which limits have blocked a channel. Returns its waiting claim, which the caller has made or cancels.
     pub(super) fn forget_limits(&mut self, channels: &mut Table<Channel>, slot: Slot<Channel>) -> Option<WaiterId> {
-        let queue = channels[slot].limit_history.as_ref().map(|_| channels[slot].queue)?;
-        let history = channels[slot].limit_history.take()?;
-        self.owed.remove(&(queue, slot));
-        self.channels.remove(&history.waiter?);
-        history.waiter
+        channels[slot].limit_history.as_ref()?;
+        self.remove(slot, &channels[slot]);
+        channels[slot].limit_history.take()?.waiter
     }
 
     /// Cancels the waiting claim of a channel, if it has one. The Limiter is told when the command is done.
@@ -105,7 +177,7 @@ impl WaitingClaims {
             .find(|slot| may_take(channels, &states[picker.queue], picker, *slot))
     }
 
-    pub(super) fn change_limit_history(
+    fn change_limit_history(
         &mut self,
         channels: &mut Table<Channel>,
         slot: Slot<Channel>,
@@ -113,8 +185,10 @@ impl WaitingClaims {
         change: impl FnOnce(&mut LimitHistory),
     ) {
         let channel = channels.get_mut(slot).expect("the caller's channel is stored");
-        let first = || Box::new(LimitHistory { bucket, changes: 0, waiter: None, is_owed: false });
-        let history = channel.limit_history.get_or_insert_with(first);
+        self.remove(slot, channel);
+        let first =
+            LimitHistory { bucket, changes: 0, waiter: None, is_owed: false, check_ms: None, is_unwanted: false };
+        let history = channel.limit_history.get_or_insert_with(|| Box::new(first));
         history.bucket = bucket;
         change(history);
         self.insert(slot, channel);
@@ -138,7 +212,7 @@ pub(super) fn entry_without_claim(queues: &Queues, slot: Slot<Channel>, cx: &mut
 }
 
 /// A consumer wants the channel, but this limit blocks it. True if its claim must wait in the wait queue from now on, because again and
-/// again it was another limit before, or the channel `is_next` and others have taken the capacity.
+/// again it was another limit before, or the channel `is_next` and others have taken the capacity, or its claim has lapsed.
 pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, bucket: Id, is_next: bool) -> bool {
     let channel = queues.channel_row(slot);
     let history = channel.limit_history.as_deref().copied();
@@ -147,6 +221,9 @@ pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, buck
         _ => history.map(|history| history.bucket),
     };
     let is_waiting = history.is_some_and(|history| history.waiter.is_some());
+    if !is_waiting && history.is_some_and(|history| history.is_unwanted) {
+        return !queues.waiting_claims.is_full();
+    }
     if is_waiting || before.is_none_or(|before| before == bucket && !is_next) {
         return false;
     }
@@ -164,9 +241,8 @@ pub(super) fn join_wait_queue(
     cx: &mut Context,
 ) {
     let waiter = limiter.wait_to_claim(&queues.counter_of(slot), &queues.demand_of(slot), cx);
-    queues
-        .waiting_claims
-        .change_limit_history(&mut queues.channels, slot, bucket, |history| history.waiter = Some(waiter));
+    let join = |history: &mut LimitHistory| (history.waiter, history.is_unwanted) = (Some(waiter), false);
+    queues.waiting_claims.change_limit_history(&mut queues.channels, slot, bucket, join);
 }
 
 /// Cancels the waiting claims of the channels that a new pause stops, so that no capacity is kept for them. Those that the entry

@@ -179,6 +179,12 @@ pub(in crate::queue) struct LimitHistory {
     /// Whether its claim was ready when no consumer waited.
     #[serde(rename = "+12 is_owed")]
     pub(in crate::queue) is_owed: bool,
+    /// When its waiting claim is next checked for a worker, in ms since the Unix epoch.
+    #[serde(rename = "+23 check_ms")]
+    pub(in crate::queue) check_ms: Option<u64>,
+    /// Whether the last check has found no worker, and none has asked for it since. Without a waiting claim, that has lapsed.
+    #[serde(rename = "+23 is_unwanted")]
+    pub(in crate::queue) is_unwanted: bool,
 }
 
 /// The metadata and taints of a channel.

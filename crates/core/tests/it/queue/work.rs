@@ -302,3 +302,23 @@ fn dequeues_beside_many_channels_with_a_taint_for_a_query() {
     let reply = bounded(&mut bench, "remove a taint for which 100 consumers wait", taint(vec![]));
     assert_eq!(dequeued(&mut bench, reply), 100);
 }
+
+#[test]
+fn the_reservations_of_many_tenants_lapse_at_once() {
+    const TENANTS: usize = 1000;
+    let mut bench = bench(TENANTS, |at| format!("tenant={at} kind=long"));
+    bench.rule("tenants", "tenant=*", 2);
+    let poll = |kind| Dequeue { lease_ms: Some(3_600_000), ..dequeue(&format!("kind = \"{kind}\""), 1000, 0) };
+    let drain = |bench: &mut Bench, kind| (0..30).map(|_| take(bench, kind, poll(kind))).sum::<usize>();
+    assert_eq!(drain(&mut bench, "long"), TENANTS);
+    for (kind, weight) in [("heavy", 2), ("light", 1)] {
+        let new = |at| with(item(&format!("tenant={at} kind={kind}"), "x"), |it| it.weight = Some(weight));
+        bench.try_enqueue((0..TENANTS).map(new).collect());
+        assert_eq!(drain(&mut bench, kind), 0, "{kind}");
+    }
+    for _ in 0..22 {
+        bench.logged.now_ms += 1000;
+        assert_eq!(take(&mut bench, "while they lapse", poll("none")), 0);
+    }
+    assert_eq!(drain(&mut bench, "light"), TENANTS);
+}

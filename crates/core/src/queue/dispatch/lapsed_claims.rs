@@ -1,0 +1,89 @@
+//! A reservation lasts only as long as workers ask for its channel.
+//!
+//! ```text
+//!  wanted ── a check finds no waiting worker ──► unwanted ── the next check finds none ──► lapsed: the capacity is free for others
+//!     ▲                                             │                                         │
+//!     └─────────── a worker asks for it ◄───────────┴─────────────────────────────────────────┘
+//! ```
+//! It cannot end as soon as no worker waits, because none does between two polls, or while a long poll is renewed.
+
+use super::{
+    blocked_sets::open_blocked_set,
+    consumer_groups::Taker,
+    picker::{Picker, wants},
+    takers::find_taker,
+};
+use crate::{
+    Context, WaiterId,
+    limiter::Limiter,
+    queue::{
+        Queues, ROW_CHANGED,
+        state::rows::{BlockedBy, Channel, QueueRow},
+    },
+    table::Slot,
+    types::dequeue::Dequeue,
+};
+
+/// Checks the reservations that are due, as long as the entry has time.
+pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) {
+    queues.waiting_claims.timer_has_fired();
+    while let Some((slot, was_unwanted)) = queues.waiting_claims.due(&queues.channels, cx.now_ms) {
+        cx.work.spend(ROW_CHANGED);
+        let is_unwanted = !has_worker(queues, slot, limiter, cx);
+        if is_unwanted && was_unwanted {
+            lapse(queues, slot, limiter, cx);
+        } else {
+            queues.waiting_claims.check_again(&mut queues.channels, slot, is_unwanted, cx);
+        }
+        if cx.work.is_spent() {
+            return;
+        }
+    }
+}
+
+/// The worker for the work of a share may be the one that has to give the capacity back, and asks for nothing until then.
+fn has_worker(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut Context) -> bool {
+    find_taker(queues, slot, true, WaiterId(0), cx) != Taker::Nobody
+        || limiter.has_shares()
+            && queues.state(queues.channel_row(slot).queue).counts.in_flight > 0
+            && limiter.may_preempt(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms)
+}
+
+/// Cancels a claim, and opens the sets of the heavy channels that its bucket blocks. Otherwise, the worker's next channel would get a
+/// reservation. Those for which a worker is left are tried, and close again.
+fn lapse(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
+    queues.waiting_claims.give_up(&mut queues.channels, slot, true);
+    let Some(BlockedBy::Limit { bucket, .. }) = queues.channel_row(slot).blocked_by else { return };
+    queues.unblock_channel(slot, limiter);
+    let heavy = queues.blocked_sets.closed_by(bucket, 2).take(cx.work.left() / ROW_CHANGED);
+    for (queue, set) in heavy.collect::<Vec<_>>() {
+        if cx.work.is_spent() {
+            return;
+        }
+        cx.work.spend(ROW_CHANGED);
+        open_blocked_set(queues, queue, set, limiter, cx);
+    }
+}
+
+/// A worker asks for items, which keeps the reservations of the channels that it wants.
+pub(in crate::queue) fn keep_wanted_claims(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    dequeue: &Dequeue,
+    cx: &mut Context,
+) {
+    let unwanted = queues.waiting_claims.unwanted(queue);
+    if unwanted.is_empty() {
+        return;
+    }
+    let picker = Picker::new(queue, dequeue, queues.state(queue), &mut cx.work);
+    for slot in unwanted {
+        cx.work.spend(picker.row_cost);
+        if wants(&queues.channels, queues.state(queue), &picker, slot) {
+            queues.waiting_claims.check_again(&mut queues.channels, slot, false, cx);
+        }
+        if cx.work.is_spent() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Capacity is reserved for an item only as long as workers ask for it.
+
+use willow_core::{
+    LogVersion,
+    queue::{Delivery, Dequeue, Order},
+};
+
+use super::contention::orders;
+use crate::support::{
+    check_replay_and_restore,
+    queue::{Bench, config, data, dequeue, item, with},
+};
+
+/// No reservation outlasts its worker by more.
+const GRACE_MS: u64 = 21_000;
+const WAIT_MS: u64 = 600_000;
+
+fn request(kind: &str, order: &Order, wait_ms: u64) -> Dequeue {
+    Dequeue { order: order.clone(), lease_ms: Some(3_600_000), ..dequeue(kind, 1, wait_ms) }
+}
+
+/// Half of a limit of 20 is in use. Heavy items need more than the rest, and a light one comes after them.
+fn with_heavy_items(version: LogVersion, weights: impl IntoIterator<Item = u32>) -> (Bench, Delivery) {
+    let mut bench = Bench::with_version(version, config());
+    bench.rule("db", "pool=db", 20);
+    bench.enqueue(with(item("pool=db kind=long tenant=r", "long"), |it| it.weight = Some(10)));
+    let running = bench.take(request("", &Order::Oldest, 0)).remove(0);
+    for (number, weight) in weights.into_iter().enumerate() {
+        let heavy = item(&format!("pool=db kind=heavy tenant=h n={number}"), "heavy");
+        bench.enqueue(with(heavy, |it| it.weight = Some(weight)));
+    }
+    bench.enqueue(item("pool=db kind=light tenant=l", "light"));
+    (bench, running)
+}
+
+/// Handles each deadline at its time, as a node does.
+fn pass(bench: &mut Bench, ms: u64) {
+    (0..ms / 1000).for_each(|_| bench.logged.pass(1000));
+}
+
+fn started(bench: &mut Bench) -> Vec<String> {
+    bench.handed().into_iter().flat_map(|(_, items)| items).collect()
+}
+
+#[test]
+fn lighter_work_starts_after_the_worker_of_a_heavy_item_has_gone() {
+    for (order, how) in
+        orders().into_iter().flat_map(|order| ["leaves", "is busy", "is barred"].map(|how| (order.clone(), how)))
+    {
+        let (mut bench, _) = with_heavy_items(LogVersion::NEWEST, [20]);
+        bench.wait(request(r#"kind in ["heavy", "free"]"#, &order, WAIT_MS));
+        let heavy = bench.logged.last_request.expect("a dequeue");
+        bench.wait(request(r#"kind = "light""#, &order, WAIT_MS));
+        pass(&mut bench, 10 * GRACE_MS);
+        assert_eq!(started(&mut bench), [""; 0], "{order:?}: the reservation lasts while its worker waits");
+        match how {
+            "leaves" => assert!(bench.logged.cancel(heavy)),
+            "is busy" => drop(bench.enqueue(item("kind=free tenant=f", "free"))),
+            _ => drop(bench.patch("pool=db kind=heavy tenant=h n=0", &[], Some(&["gpu"])).expect("a channel")),
+        }
+        bench.logged.take_resolved();
+        pass(&mut bench, 9000);
+        assert_eq!(started(&mut bench), [""; 0], "{order:?}, {how}: it may be back in a moment");
+        pass(&mut bench, GRACE_MS - 9000);
+        assert_eq!(started(&mut bench), ["light"], "{order:?}, {how}");
+        check_replay_and_restore(&mut bench.logged, 1);
+    }
+}
+
+#[test]
+fn a_backlog_without_a_worker_delays_a_polling_worker_only_once() {
+    for order in orders() {
+        let (mut bench, _) = with_heavy_items(LogVersion::NEWEST, (0..60).map(|number| 11 + number % 10));
+        let (heavy, light) = (request(r#"kind = "heavy""#, &order, 0), request(r#"kind = "light""#, &order, 0));
+        assert!(bench.take(heavy).is_empty() && bench.take(light.clone()).is_empty());
+        pass(&mut bench, GRACE_MS);
+        assert_eq!(bench.take(light).len(), 1, "{order:?}");
+        check_replay_and_restore(&mut bench.logged, 2);
+    }
+}
+
+#[test]
+fn polls_keep_a_reservation_and_renew_one_that_has_lapsed() {
+    for (order, every_ms) in orders().into_iter().flat_map(|order| [9000, 60_000].map(|ms| (order.clone(), ms))) {
+        let (mut bench, running) = with_heavy_items(LogVersion::NEWEST, [20]);
+        let (all, light) = (request("", &order, 0), request(r#"kind = "light""#, &order, 0));
+        assert!(bench.take(request(r#"kind = "heavy""#, &order, 0)).is_empty() && bench.take(light.clone()).is_empty());
+        for _ in 0..10 {
+            pass(&mut bench, every_ms);
+            assert!(every_ms > GRACE_MS || bench.take(light.clone()).is_empty(), "{order:?}: it has lapsed");
+            assert!(bench.take(all.clone()).is_empty(), "{order:?}, {every_ms}: it is overtaken");
+        }
+        bench.ack(&running);
+        assert_eq!(bench.take(all).iter().map(data).collect::<Vec<_>>(), ["heavy"], "{order:?}, {every_ms}");
+        check_replay_and_restore(&mut bench.logged, 3);
+    }
+}
+
+#[test]
+fn a_reservation_of_an_older_log_lapses_after_the_upgrade() {
+    let (mut bench, _) = with_heavy_items(LogVersion(22), [20]);
+    assert!(bench.take(request(r#"kind = "heavy""#, &Order::Oldest, 0)).is_empty());
+    let light = request(r#"kind = "light""#, &Order::Oldest, 0);
+    for _ in 0..3 {
+        assert!(bench.take(light.clone()).is_empty(), "it never lapses there");
+        pass(&mut bench, GRACE_MS);
+    }
+    bench.apply(willow_core::machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("a newer version");
+    assert!(bench.take(light.clone()).is_empty());
+    pass(&mut bench, GRACE_MS);
+    assert_eq!(bench.take(light).len(), 1);
+    check_replay_and_restore(&mut bench.logged, 4);
+}
