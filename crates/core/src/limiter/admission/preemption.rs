@@ -20,7 +20,7 @@ use willow_model::{
 
 use super::fairness::NEWCOMER;
 use crate::{
-    Context, WaiterId,
+    Context, Feature, WaiterId,
     context::work::Work,
     limiter::{
         BucketId, Demand, Limiter,
@@ -186,9 +186,9 @@ impl Limiter {
     }
 
     /// Whether a claim has to wait although its share would allow it, because others use what is guaranteed to it. Returns the bucket
-    /// that blocks it.
-    pub(crate) fn is_lent_out(&self, key_values: &KeyValues, demand: &Demand, now_ms: u64) -> Option<BucketId> {
-        let target = self.target_for(key_values, demand, now_ms);
+    /// that blocks it. Under a rate limit nothing is preempted, so one claim of a share is enough to keep its position.
+    pub(crate) fn is_lent_out(&self, key_values: &KeyValues, demand: &Demand, cx: &Context) -> Option<BucketId> {
+        let target = self.target_for(key_values, demand, cx.now_ms);
         let blocked_by = self.first_blocking(&target, NEWCOMER)?;
         let bucket = self.buckets.get(blocked_by.bucket?);
         let share = self.share_of(&target, blocked_by.limit)?;
@@ -199,6 +199,7 @@ impl Limiter {
         let is_guaranteed =
             self.used(share) + waiting + u128::from(share.requested) <= self.rule_set.override_(of).guarantee?.into();
         let can_come_back = self.rule_set.terms(blocked_by.limit).limit.per_ms().is_none();
-        (is_guaranteed && can_come_back).then(|| self.derive_bucket_id(bucket.limit, &bucket.values))
+        let is_first = cx.has(Feature::BestItemFirst) && line.is_none_or(|line| line.blocked_here.is_empty());
+        (is_guaranteed && (can_come_back || is_first)).then(|| self.derive_bucket_id(bucket.limit, &bucket.values))
     }
 }

@@ -35,6 +35,8 @@ const RETRIED_WEIGHTS_MAX: usize = 1000;
 pub(in crate::limiter) enum WatchEvent {
     /// The bucket may have capacity for some of the weights that it is watched for.
     MayHaveCapacity(BucketId),
+    /// The bucket is that of a share, whose guarantee may cover some of the weights that it is watched for.
+    MayBeOwed(BucketId),
     /// The queue must try its items of this weight again, because the bucket is gone or its limit has changed.
     Gone(BucketId, u64),
 }
@@ -135,6 +137,34 @@ impl Limiter {
         buckets
     }
 
+    /// Something counts under these limits. Lets the queue try the items of their shares again, even without capacity. One that is within
+    /// its guarantee then joins the wait queue, and goes before the next borrower.
+    pub(in crate::limiter) fn notify_owners(&mut self, limits: &[AppliedLimit], cx: &mut Context) {
+        if !self.has_shares() || self.known_buckets.is_empty() || !cx.has(Feature::BestItemFirst) {
+            return;
+        }
+        for (slot, _) in self.competing_in(limits.iter(), cx) {
+            let bucket = self.buckets.get(slot);
+            let id =
+                bucket.line.as_ref().and_then(|line| line.bucket_id).filter(|_| self.rule_set.is_share(bucket.limit));
+            self.watch_events.extend(id.map(WatchEvent::MayBeOwed));
+        }
+    }
+
+    /// The weights that the bucket of a share is watched for, and that its guarantee covers. None if a claim of the share waits already.
+    fn weights_owed(&self, id: BucketId, cx: &mut Context) -> Vec<u64> {
+        let Some(KnownBucket { bucket: Some(bucket), weights, .. }) = self.known_buckets.get(&id) else {
+            return Vec::new();
+        };
+        let share = self.share_in_use(self.buckets.get(*bucket), cx.now_ms);
+        let Some(share) = share.filter(|share| share.line.is_none_or(|line| line.blocked_here.is_empty())) else {
+            return Vec::new();
+        };
+        let owed: Vec<_> = weights.range(..=share.rest()).take(cx.work.left() / COST_OF_WATCH).copied().collect();
+        cx.work.spend(owed.len() * COST_OF_WATCH);
+        owed
+    }
+
     pub(crate) fn take_overtaken_watches(&mut self) -> Vec<(BucketId, u64)> {
         std::mem::take(&mut self.overtaken_watches)
     }
@@ -150,6 +180,7 @@ impl Limiter {
         for event in std::mem::take(&mut self.watch_events) {
             let (bucket, weights) = match event {
                 WatchEvent::Gone(bucket, weight) => (bucket, vec![weight]),
+                WatchEvent::MayBeOwed(bucket) => (bucket, self.weights_owed(bucket, cx)),
                 WatchEvent::MayHaveCapacity(bucket) => (bucket, self.weights_with_capacity(bucket, cx)),
             };
             let watches = weights.into_iter().map(|weight| (bucket, weight));

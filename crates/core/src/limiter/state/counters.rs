@@ -121,6 +121,7 @@ impl Limiter {
             self.buckets.add(*bucket, &demand, self.rule_set.unit(self.buckets.get(*bucket).limit));
         }
         self.serve_again_if_share_is_used(slot);
+        self.notify_owners(&target.limits, cx);
         self.update_buckets_if_rules_change(slot);
         slot
     }

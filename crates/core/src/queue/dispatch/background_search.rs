@@ -127,7 +127,7 @@ pub(super) fn start_sweep(
 ) {
     let until = WaiterId(cx.last_waiter);
     match &mut queue_rows[queue].sweep {
-        none @ None => *none = Some(ConsumerSweep { next, until, repeat: false, open_set }),
+        none @ None => *none = Some(ConsumerSweep { next, until, repeat: false, open_set, steps_in_order: 0 }),
         Some(sweep) => {
             sweep.until = until;
             // Consumers that were already searched for have not seen everything that is available now.

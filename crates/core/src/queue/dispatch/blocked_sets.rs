@@ -41,9 +41,19 @@ pub(in crate::queue) struct BlockedSets {
     watchers: BTreeMap<(Id, u64), BTreeSet<Slot<QueueRow>>>,
     /// Sets that have just been opened. Empty between applies.
     newly_open: VecDeque<(Slot<QueueRow>, BlockedBy)>,
+    /// How often a channel was tried and blocked. Nodes agree only on the difference within an entry.
+    denials: u64,
 }
 
 impl BlockedSets {
+    pub(super) fn note_denial(&mut self) {
+        self.denials += 1;
+    }
+
+    pub(super) fn denials(&self) -> u64 {
+        self.denials
+    }
+
     /// Watches the limit that blocks a closed set.
     pub(in crate::queue) fn watch(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, limiter: &mut Limiter) {
         let BlockedBy::Limit { bucket, weight } = blocked_by else { return };

@@ -15,6 +15,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use willow_model::bugs::{self, Bug};
 
 use super::{
+    background_search::start_sweep,
     batches::give_items,
     channel_order::{ChannelOrder, Rank},
     consumer_groups::Taker,
@@ -27,6 +28,7 @@ use super::{
 };
 use crate::{
     Context, WaiterId,
+    context::jobs::Job,
     limiter::Limiter,
     paging::draw::mix,
     queue::{
@@ -39,6 +41,9 @@ use crate::{
 
 /// The most groups of consumers that are compared, and the most channels in a row that nobody wants.
 const COMPARED_MAX: usize = 256;
+/// The most steps of a job for which a sweep waits. A step gets past some 70 channels that another limit blocks.
+const STEPS_MAX: u32 = 1000;
+const STEP_ROWS_MIN: usize = 1000;
 
 const FIRST: Rank = (0, 0, Slot::MIN);
 
@@ -69,7 +74,7 @@ type Candidate = (Slot<Channel>, WaiterId);
 /// The items that each consumer has got so far, and their bytes. It keeps waiting until its reply is full, or nothing is left.
 type Replies = BTreeMap<WaiterId, (Vec<Delivery>, usize)>;
 
-/// Serves the consumers of these queues, one item at a time.
+/// Serves the consumers of these queues, one item at a time. If the entry ends among channels that turn out to be blocked, their jobs continue.
 pub(super) fn serve_in_order(
     queues: &mut Queues,
     owed: Option<OwedTurn>,
@@ -77,16 +82,68 @@ pub(super) fn serve_in_order(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
+    let competing: Vec<_> = openings.keys().copied().collect();
+    if !serve_step(queues, owed, openings, limiter, cx) {
+        for queue in competing.into_iter().take(COMPARED_MAX) {
+            if queues.queue_row(queue).sweep.is_none() && queues.state(queue).groups.waiting() > 0 {
+                start_sweep(&mut queues.queues, queue, WaiterId(0), None, cx);
+                set_steps(queues, queue, |_| STEPS_MAX);
+            }
+        }
+    }
+}
+
+/// Continues [`serve_in_order`] for all queues that it has left unfinished, if this is one. False if its sweep has to wait for another step.
+pub(super) fn continue_in_order(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> bool {
+    let is_unfinished = |queue: &Slot<QueueRow>| {
+        queues.queues.get(*queue).and_then(|row| row.sweep.as_ref()).is_some_and(|sweep| sweep.steps_in_order > 0)
+    };
+    if !is_unfinished(&queue) {
+        return true;
+    }
+    let jobs = cx.jobs.iter().filter_map(|job| if let Job::Queue(slot) = job { Some(slot.row()) } else { None });
+    let competing = jobs.take(COMPARED_MAX).inspect(|_| cx.work.spend(1)).filter(is_unfinished).chain([queue]);
+    let openings: BTreeMap<_, _> = competing.map(|queue| (queue, vec![Opening::All])).collect();
+    let competing: Vec<_> = openings.keys().copied().collect();
+    // Otherwise, a step without any time would count as one that has found no blocked channel.
+    cx.work.allow_at_least(STEP_ROWS_MIN);
+    let is_done = serve_step(queues, None, openings, limiter, cx);
+    for queue in competing {
+        set_steps(queues, queue, |steps| if is_done { 0 } else { steps.saturating_sub(1) });
+    }
+    is_done
+}
+
+fn set_steps(queues: &mut Queues, queue: Slot<QueueRow>, steps: impl FnOnce(u32) -> u32) {
+    if let Some(sweep) = &mut queues.queue_mut(queue).sweep {
+        sweep.steps_in_order = steps(sweep.steps_in_order);
+    }
+}
+
+/// False if the entry has had no time for all, and has blocked channels, so that the next one gets further.
+fn serve_step(
+    queues: &mut Queues,
+    owed: Option<OwedTurn>,
+    openings: BTreeMap<Slot<QueueRow>, Vec<Opening>>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> bool {
     let groups: usize = openings.keys().map(|queue| queues.state(*queue).groups.count()).sum();
     if groups < 2 || bugs::is_on(Bug::OldestWorkerTakesCapacity) {
-        return;
+        return true;
     }
+    let (competing, denials) = (&Vec::from_iter(openings.keys().copied()), queues.blocked_sets.denials());
     let start = |(queue, openings)| ((None, queue), Progress::new(queue, openings));
     // By the consumer that is next in each queue, once that is known.
     let mut by_age: BTreeMap<_, _> = openings.into_iter().map(start).collect();
     let mut replies = Replies::new();
     if let Some(turn) = owed {
-        serve_owed(queues, &turn, &mut replies, limiter, cx);
+        serve_owed(queues, &turn, competing, &mut replies, limiter, cx);
     }
     while !cx.work.is_spent()
         && let Some((_, mut progress)) = by_age.pop_first()
@@ -94,20 +151,30 @@ pub(super) fn serve_in_order(
         let Some((channel, oldest)) = progress.next(queues, cx) else { continue };
         let place = (Some(oldest), progress.queue);
         if by_age.first_key_value().is_none_or(|(other, _)| place < *other) {
-            let next = owner_instead(queues, channel, limiter, cx).unwrap_or((Scope::Offered(channel), oldest));
+            let next =
+                owner_instead(queues, channel, competing, limiter, cx).unwrap_or((Scope::Offered(channel), oldest));
             if !try_delivery(queues, next, &mut replies, limiter, cx) {
                 continue;
             }
         }
         by_age.insert(place, progress);
     }
+    let is_done = !cx.work.is_spent() || queues.blocked_sets.denials() == denials;
     for (waiter, (items, _)) in replies {
         give_items(queues, waiter, items, limiter, cx);
     }
+    is_done
 }
 
 /// Serves a side until one of its consumers has its reply.
-fn serve_owed(queues: &mut Queues, turn: &OwedTurn, replies: &mut Replies, limiter: &mut Limiter, cx: &mut Context) {
+fn serve_owed(
+    queues: &mut Queues,
+    turn: &OwedTurn,
+    competing: &[Slot<QueueRow>],
+    replies: &mut Replies,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
     let mut progress = Progress::new(turn.queue, vec![Opening::All]);
     while !cx.work.is_spent() && progress.has_openings(queues) {
         let candidate = if is_ranked(queues, turn.oldest) {
@@ -116,17 +183,19 @@ fn serve_owed(queues: &mut Queues, turn: &OwedTurn, replies: &mut Replies, limit
             best_for(queues, turn.oldest, cx).map(|(.., channel)| (channel, turn.oldest))
         };
         let Some((channel, taker)) = candidate else { return };
-        let next = owner_instead(queues, channel, limiter, cx).unwrap_or((Scope::Unshared(channel, taker), taker));
+        let next =
+            owner_instead(queues, channel, competing, limiter, cx).unwrap_or((Scope::Unshared(channel, taker), taker));
         if !try_delivery(queues, next, replies, limiter, cx) || queues.consumers.by_key(&taker).is_none() {
             return;
         }
     }
 }
 
-/// Work of a share that goes before this channel, and the longest-waiting consumer that wants it.
+/// Work of a share that goes before this channel, in one of the competing queues, and the longest-waiting consumer there that wants it.
 fn owner_instead(
     queues: &mut Queues,
     channel: Slot<Channel>,
+    competing: &[Slot<QueueRow>],
     limiter: &Limiter,
     cx: &mut Context,
 ) -> Option<(Scope, WaiterId)> {
@@ -135,16 +204,27 @@ fn owner_instead(
     {
         return None;
     }
-    let (queue, mut next) = (queues.channel_row(channel).queue, WaiterId(0));
-    for _ in 0..COMPARED_MAX {
-        let other = queues.state(queue).groups.next(next).filter(|_| !cx.work.is_spent())?;
-        let dequeue = Arc::clone(&queues.consumers.by_key(&other)?.dequeue);
-        if let Some(owner) = owner_before(queues, queue, channel, &dequeue, limiter, cx) {
-            return Some((Scope::Owner(owner), other));
+    for queue in competing.iter().copied().take(COMPARED_MAX) {
+        let mut next = WaiterId(0);
+        for _ in 0..COMPARED_MAX {
+            let Some(other) =
+                queues.state(queue).groups.next(next).filter(|_| is_served(queues, queue) && !cx.work.is_spent())
+            else {
+                break;
+            };
+            let dequeue = Arc::clone(&queues.consumers.by_key(&other)?.dequeue);
+            if let Some(owner) = owner_before(queues, queue, channel, &dequeue, limiter, cx) {
+                return Some((Scope::Owner(owner), other));
+            }
+            next = WaiterId(other.0 + 1);
         }
-        next = WaiterId(other.0 + 1);
     }
     None
+}
+
+fn is_served(queues: &Queues, queue: Slot<QueueRow>) -> bool {
+    let row = queues.queue_row(queue);
+    !(row.deleting || row.paused_whole(PauseKind::Dequeue))
 }
 
 /// Tries to deliver from a channel. False if another try would come to the same.
@@ -223,7 +303,7 @@ impl Progress {
     }
 
     fn has_openings(&mut self, queues: &Queues) -> bool {
-        let (row, pools) = (queues.queue_row(self.queue), &queues.state(self.queue).pools);
+        let pools = &queues.state(self.queue).pools;
         let is_used_up = |opening: &mut Opening| match *opening {
             Opening::Channel(slot) => {
                 queues.channels.get(slot).is_none_or(|it| it.state.pool_entry.is_none() || it.blocked_by.is_some())
@@ -232,7 +312,7 @@ impl Progress {
             Opening::All => false,
         };
         while self.openings.pop_if(is_used_up).is_some() {}
-        !(self.openings.is_empty() || row.deleting || row.paused_whole(PauseKind::Dequeue))
+        !self.openings.is_empty() && is_served(queues, self.queue)
     }
 
     /// The best channel that a ranked consumer wants. Mostly, it is one of the first. Otherwise, it is cheaper to ask each group,

@@ -123,7 +123,7 @@ pub(in crate::queue) fn want_back_if_wanted(
     }
     if limiter.has_shares()
         && queues.channels.get(slot).is_some_and(|channel| channel.blocked_by.is_some())
-        && limiter.is_lent_out(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms).is_some()
+        && limiter.is_lent_out(&queues.counter_of(slot), &queues.demand_of(slot), cx).is_some()
     {
         queues.unblock_channel(slot, limiter);
     }
@@ -139,8 +139,8 @@ pub(super) fn want_back(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut 
         return;
     };
     let (history, state) = (channel.limit_history.as_deref().copied(), queues.state(channel.queue));
-    // Without a worker, or while the queue is paused, it would stay unused.
-    let has_workers = state.counts.in_flight > 0 || state.groups.waiting() > 0;
+    // Without a worker, or while the queue is paused, it would stay unused. An older log overlooks a worker whose wait has yet to begin.
+    let has_workers = cx.has(Feature::BestItemFirst) || state.counts.in_flight > 0 || state.groups.waiting() > 0;
     let is_paused = queues.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
     if !has_workers || is_paused || history.is_some_and(|history| history.waiter.is_some()) {
         return;
@@ -148,7 +148,7 @@ pub(super) fn want_back(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut 
     if cx.has(Feature::PreemptionForWorkers) && pause_of(&queues.channels, &queues.queue_states, slot, cx).is_some() {
         return;
     }
-    if let Some(bucket) = limiter.is_lent_out(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms) {
+    if let Some(bucket) = limiter.is_lent_out(&queues.counter_of(slot), &queues.demand_of(slot), cx) {
         join_wait_queue(queues, slot, bucket, limiter, cx);
     }
 }

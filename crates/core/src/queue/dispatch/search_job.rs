@@ -3,6 +3,7 @@
 use super::{
     background_search::{is_searching, search_in_background},
     consumers::end_wait,
+    contention::continue_in_order,
     serve::offer_channel,
     take_items::Scope,
     takers::{Served, serve_consumer},
@@ -21,13 +22,16 @@ use crate::{
 /// Rows in one step of a search. Several searches have a turn in each entry.
 const STEP_ROWS: usize = 2000;
 
-/// Continues what earlier entries had no time for: offers, then searches.
+/// Continues what earlier entries had no time for: the order of competing consumers, then offers, then searches.
 pub(in crate::queue) fn continue_serving(
     queues: &mut Queues,
     queue: Slot<QueueRow>,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
+    if !continue_in_order(queues, queue, limiter, cx) {
+        return;
+    }
     while !cx.work.is_spent()
         && let Some(channel) = queues.state(queue).offers.first().copied()
     {

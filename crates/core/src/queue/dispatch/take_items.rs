@@ -257,6 +257,7 @@ fn try_channel(
         Err(blocked_by) => blocked_by,
     };
     cx.work.spend(DENIED);
+    queues.blocked_sets.note_denial();
     if let BlockedBy::Limit { bucket, weight } = blocked_by {
         if set_aside_next_item(queues, channel, limiter, cx) {
             picker.forget_found();

@@ -19,6 +19,9 @@ pub(in crate::queue) struct ConsumerSweep {
     pub(in crate::queue) repeat: bool,
     /// Set if the sweep is only because of this open set. It ends when the set is closed again.
     pub(in crate::queue) open_set: Option<BlockedBy>,
+    /// For how many more steps of the job it may wait, while [`crate::queue::dispatch::contention`] serves the consumers in order.
+    #[serde(rename = "+23 steps_in_order")]
+    pub(in crate::queue) steps_in_order: u32,
 }
 
 /// A search for one waiting consumer that takes more time than a log entry has.
