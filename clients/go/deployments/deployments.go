@@ -324,6 +324,9 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 				// The turn may name the ReplicaSet of an earlier template. After a failure, [turns] tries again.
 				_, lastAsked = r.askForName(ctx, object), time.Now()
 			}
+			if keepsRefusal(object) && time.Since(lastAsked) >= askEvery {
+				_, lastAsked = r.askAgain(ctx, object), time.Now()
+			}
 			isDone, err := r.kind.Progress(object)
 			hasFailed := err != nil && time.Now().After(oldFailure) && !isInDoubt
 			if hasFailed && hasUnusedTurn(object) {

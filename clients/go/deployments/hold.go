@@ -105,6 +105,13 @@ func isRefusalOld(object client.Object) bool {
 	return refused != "" && refused == openRevision(object)
 }
 
+// keepsRefusal reports whether a Deployment that has left the queue still shows its refusal, which hides any later error.
+func keepsRefusal(object *unstructured.Unstructured) bool {
+	condition := conditionOf(object, "Progressing")
+	message, _ := condition["message"].(string)
+	return !isQueued(object) && condition["reason"] == createError && refusal.MatchString(message)
+}
+
 // askAgain removes the condition with an old refusal. Then Kubernetes tries again to create the ReplicaSet, and writes what happens.
 func (r *rollouts) askAgain(ctx context.Context, object *unstructured.Unstructured) error {
 	if err := r.replaceCondition(ctx, object.DeepCopy(), "Progressing"); err != nil {

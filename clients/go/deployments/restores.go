@@ -240,10 +240,11 @@ func (r *restores) isRecordLost(ctx context.Context) (bool, error) {
 	return true, err
 }
 
-// hasUsedWillow reports whether an object was in a queue before. `kubectl replace` keeps only the condition.
+// hasUsedWillow reports whether an object was in a queue before. `kubectl replace` keeps only the condition. A replica writes some reasons
+// before it has reached Willow.
 func hasUsedWillow(object unstructured.Unstructured) bool {
 	reason := own(&object, Waiting)
-	return own(&object, Turn) != "" || reason != "" && !strings.HasPrefix(reason, outagePrefix) ||
+	return own(&object, Turn) != "" || reason != "" && reason != waitsForTurn && !strings.HasPrefix(reason, outagePrefix) ||
 		isQueued(&object) && conditionOf(&object, rolledOut) != nil
 }
 

@@ -31,6 +31,25 @@ func TestATurnWithoutAReplicaSetIsWithdrawn(t *testing.T) {
 	}
 }
 
+func TestATurnRevealsTheErrorBehindTheRefusalOfADeploymentThatHasLeftTheQueue(t *testing.T) {
+	object := refused("2")
+	object.SetAnnotations(map[string]string{Revision: "2", Turn: "item/1-token"})
+	r := newRollouts(t, object)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	go func() {
+		defer cancel()
+		for current := r.kind.object(); ctx.Err() == nil; time.Sleep(lookEvery) {
+			if r.objects.Get(ctx, request.NamespacedName, current) == nil && conditionOf(current, "Progressing") == nil {
+				return
+			}
+		}
+	}()
+	if err := r.watch(ctx, object, time.Time{}, time.Time{}); !errors.Is(err, context.Canceled) {
+		t.Error("Kubernetes cannot report that it fails to create the ReplicaSet:", err)
+	}
+}
+
 func TestATurnWithoutASlotIsWithdrawn(t *testing.T) {
 	r, item, slot := claimed(t)
 	if err := r.release(t.Context(), r.get(t), item, slot); err != nil {

@@ -41,4 +41,7 @@ func TestAQueuedVersionSaysSoWithoutTheReporter(t *testing.T) {
 			t.Errorf("it says %q: %v, %v", got, result, err)
 		}
 	}
+	if hasUsedWillow(*r.get(t)) {
+		t.Error("a first installation would take this for an earlier use of the queue, and freeze")
+	}
 }
