@@ -36,6 +36,7 @@ pub(crate) use admission::claim::Denied;
 pub(crate) use admission::loans::BlockedWork;
 pub use admission::loans::{BucketUsage, GetLoans, GlobalBucket, LoanReport, SetLoans};
 pub(crate) use admission::preemption::NextItem;
+pub(crate) use admission::watch::PassedWatch;
 pub use command::Command;
 pub use commands::check::{Check, CheckEntry, WindowBound};
 pub use commands::create_override::CreateOverride;
@@ -129,6 +130,8 @@ pub struct Limiter {
     watch_events: Vec<admission::watch::WatchEvent>,
     /// See [`Limiter::note_overtaken_watches`].
     overtaken_watches: Vec<(BucketId, u64)>,
+    /// See [`Limiter::note_passed_watches`].
+    passed_watches: Vec<PassedWatch>,
     /// Watched buckets whose jobs may have to be added or removed.
     watch_jobs: Vec<Slot<state::rows::WatchedBucket>>,
     /// Whether a limit may allow more than before. False between applies.

@@ -11,7 +11,7 @@
 
 use willow_model::{Id, KeyValues, limits::WEIGHT_UNIT};
 
-use super::{denial::DetailBudget, fairness::NEWCOMER};
+use super::{denial::DetailBudget, fairness::NEWCOMER, watch::PassedWatch};
 use crate::{
     Context, Feature, WaiterId,
     limiter::{
@@ -61,11 +61,7 @@ impl Limiter {
         let target = self.target_for(key_values, demand, cx.now_ms);
         let age = waiter.map_or(NEWCOMER, |(waiter, _)| waiter);
         if let Some(applied) = self.first_blocking(&target, age) {
-            let Some((_, slot)) = waiter else {
-                let (bucket, unit) =
-                    (self.watched_id(applied, &target, cx), self.rule_set.shared_unit(applied.limit).cloned());
-                return Err(Denied { bucket, amount: applied.requested, unit });
-            };
+            let Some((_, slot)) = waiter else { return Err(self.denial_by(applied, &target, cx)) };
             self.rejoin_lines(slot, key_values, demand, cx);
             let denied = self.denial_of_waiting(slot);
             self.serve_due(Vec::new(), cx);
@@ -86,6 +82,33 @@ impl Limiter {
         self.serve_due(Vec::new(), cx);
         // In an older log, a lease has no field for them.
         Ok(if cx.has(Feature::UnstartedWork) { windows } else { Box::default() })
+    }
+
+    fn denial_by(&mut self, applied: AppliedLimit, target: &Target, cx: &mut Context) -> Denied {
+        let (bucket, unit) = (self.watched_id(applied, target, cx), self.rule_set.shared_unit(applied.limit).cloned());
+        Denied { bucket, amount: applied.requested, unit }
+    }
+
+    /// A bucket that would block a claim, and in which the increment that has passed it does not count.
+    pub(crate) fn denial_beside(
+        &mut self,
+        passed: &PassedWatch,
+        key_values: &KeyValues,
+        demand: &Demand,
+        cx: &mut Context,
+    ) -> Option<Denied> {
+        let target = self.target_for(key_values, demand, cx.now_ms);
+        cx.work.spend(target.limits.len());
+        let others =
+            target.limits.iter().filter(|applied| applied.bucket.is_none_or(|it| !passed.shared.contains(&it)));
+        let applied = others.copied().find(|applied| !self.allows(&target, *applied, NEWCOMER))?;
+        Some(self.denial_by(applied, &target, cx))
+    }
+
+    /// Whether it is this bucket that a waiting claim has no capacity in.
+    pub(crate) fn waits_for(&mut self, claim: WaiterId, bucket: BucketId) -> bool {
+        let slot = self.waiters.slot(&claim).filter(|slot| self.waiter(*slot).lines.is_some());
+        slot.is_some_and(|slot| self.denial_of_waiting(slot).bucket == bucket)
     }
 
     /// The smallest limit of each unit, and of [`WEIGHT_UNIT`], that does not allow so much at all. A limit of 0 on the weight is left
@@ -172,15 +195,13 @@ impl Limiter {
         blocking.map(describe).collect()
     }
 
-    /// Puts a claim into the wait queues of all its limits. No call waits for it, and it has no deadline. It may be ready at
+    /// Puts a claim into the wait queues of all its limits, at the position of a new id. No call waits for it, and it has no deadline. It may be ready at
     /// once: see [`Limiter::take_ready_claims`].
-    pub(crate) fn wait_to_claim(&mut self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) -> WaiterId {
-        let id = cx.new_waiter_without_caller();
+    pub(crate) fn wait_to_claim(&mut self, id: WaiterId, key_values: &KeyValues, demand: &Demand, cx: &mut Context) {
         let (key_values, Demand { weight: amount, costs }) = (key_values.clone(), demand.clone());
         let slot = self.waiters.insert(Waiter { id, key_values, amount, kind: WaiterKind::Claim, lines: None, costs });
         self.waiters_by_age.insert(id, slot);
         self.join_lines(slot, cx);
-        id
     }
 
     /// Removes a waiting claim, ready or not, and serves others.

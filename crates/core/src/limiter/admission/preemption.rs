@@ -186,7 +186,7 @@ impl Limiter {
     }
 
     /// Whether a claim has to wait although its share would allow it, because others use what is guaranteed to it. Returns the bucket
-    /// that blocks it. Under a rate limit nothing is preempted, so one claim of a share is enough to keep its position.
+    /// that blocks it. Under a rate limit nothing is preempted, so only one claim of a share keeps its position, if no other limit blocks it.
     pub(crate) fn is_lent_out(&self, key_values: &KeyValues, demand: &Demand, cx: &Context) -> Option<BucketId> {
         let target = self.target_for(key_values, demand, cx.now_ms);
         let blocked_by = self.first_blocking(&target, NEWCOMER)?;
@@ -199,7 +199,12 @@ impl Limiter {
         let is_guaranteed =
             self.used(share) + waiting + u128::from(share.requested) <= self.rule_set.override_(of).guarantee?.into();
         let can_come_back = self.rule_set.terms(blocked_by.limit).limit.per_ms().is_none();
-        let is_first = cx.has(Feature::BestItemFirst) && line.is_none_or(|line| line.blocked_here.is_empty());
-        (is_guaranteed && (can_come_back || is_first)).then(|| self.derive_bucket_id(bucket.limit, &bucket.values))
+        let is_next = || {
+            let allows =
+                |other: &AppliedLimit| other.limit == blocked_by.limit || self.allows(&target, *other, NEWCOMER);
+            line.is_none_or(|line| line.blocked_here.is_empty()) && target.limits.iter().all(allows)
+        };
+        (is_guaranteed && (can_come_back || cx.has(Feature::BestItemFirst) && is_next()))
+            .then(|| self.derive_bucket_id(bucket.limit, &bucket.values))
     }
 }

@@ -51,6 +51,7 @@ const COST_OF_LIMIT: usize = 4;
 impl Limiter {
     /// Lets an increment wait that a limit blocks.
     pub(in crate::limiter) fn wait(&mut self, command: Increment, cx: &mut Context) -> Reply {
+        self.note_passed_watches(&command, cx);
         let Some(id) = cx.new_waiter() else { return Err(Refusal::TooManyWaiters) };
         let deadline_ms = cx.after(command.wait_ms);
         let Increment { key_values, amount, hold_ttl_ms, wait_ms: _, owner, within, costs } = command;

@@ -7,8 +7,8 @@
 //!  b's limit is gone ───────────────────────────────────▲
 //! ```
 //! If a notification were lost, a channel would stand still for ever. So whatever may give a bucket capacity notifies its
-//! watchers, and only [`Limiter::take_buckets_with_capacity`] compares the capacity with their weights. Increments that wait
-//! are served first. The queue gets the capacity that is left.
+//! watchers, and only [`Limiter::take_buckets_with_capacity`] compares the capacity with their weights. Those in the wait queue
+//! are served first, and the watchers get the capacity that is left. So one item joins the wait queue ahead of each new increment.
 
 use std::collections::BTreeSet;
 
@@ -16,13 +16,14 @@ use willow_model::KeyValues;
 
 use crate::limiter::state::target::AppliedLimit;
 use crate::{
-    Context, Feature,
+    Context, Feature, WaiterId,
     context::jobs::Job,
     limiter::{
-        BucketId, Limiter,
+        BucketId, Demand, Limiter,
         state::{bucket::Bucket, rows::WatchedBucket},
     },
     table::Slot,
+    types::limit::Increment,
 };
 
 /// What reporting one watch costs, in rows, together with what the queue does about it.
@@ -39,6 +40,19 @@ pub(in crate::limiter) enum WatchEvent {
     MayBeOwed(BucketId),
     /// The queue must try its items of this weight again, because the bucket is gone or its limit has changed.
     Gone(BucketId, u64),
+}
+
+/// An increment has begun to wait for a bucket that the queue watches.
+#[derive(Debug)]
+pub(crate) struct PassedWatch {
+    pub(crate) bucket: BucketId,
+    /// The most that a claim ahead of the increment may need. Under a concurrency limit, a heavier one would keep capacity idle, and so
+    /// deadlock running items that take holds.
+    pub(crate) most: u64,
+    /// The position just ahead of the increment.
+    pub(crate) ahead: WaiterId,
+    /// All buckets of the increment.
+    pub(super) shared: Vec<Slot<Bucket>>,
 }
 
 /// A bucket whose id the queue has been given.
@@ -114,6 +128,30 @@ impl Limiter {
             let bucket = self.buckets.get(slot).line.as_ref().and_then(|line| line.bucket_id);
             self.overtaken_watches.extend(bucket.map(|bucket| (bucket, amount)));
         }
+    }
+
+    /// An increment is about to wait. Notes the watched buckets in which it counts, so that the queue can put an item ahead of it.
+    /// Otherwise, the items would get nothing as long as any increment waits.
+    pub(in crate::limiter) fn note_passed_watches(&mut self, increment: &Increment, cx: &mut Context) {
+        if self.known_buckets.is_empty() || !cx.has(Feature::BestItemFirst) {
+            return;
+        }
+        let target =
+            self.target_for(&increment.key_values, &Demand::new(increment.amount, &increment.costs), cx.now_ms);
+        for (slot, amount) in self.competing_in(target.limits.iter(), cx) {
+            let of = self.buckets.get(slot);
+            let Some(bucket) = of.line.as_ref().and_then(|line| line.bucket_id).filter(|_| self.is_watched(slot))
+            else {
+                continue;
+            };
+            let most = if self.rule_set.terms(of.limit).limit.per_ms().is_some() { u64::MAX } else { amount };
+            let shared = target.limits.iter().filter_map(|applied| applied.bucket).collect();
+            self.passed_watches.push(PassedWatch { bucket, most, ahead: cx.new_waiter_without_caller(), shared });
+        }
+    }
+
+    pub(crate) fn take_passed_watches(&mut self) -> Vec<PassedWatch> {
+        std::mem::take(&mut self.passed_watches)
     }
 
     /// The buckets whose watchers compete with a request under these limits, each with its amount. The items of a share watch the

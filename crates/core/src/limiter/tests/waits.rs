@@ -32,7 +32,8 @@ fn a_claim_in_line_knows_how_many_are_before_it() {
     let (mut world, job) = one_bucket(2);
     world.try_increment(&job, 2).unwrap();
     world.wait(&job, 1);
-    let claim = world.limiter.wait_to_claim(&job, &Demand::from(1), &mut world.cx);
+    let claim = world.cx.new_waiter_without_caller();
+    world.limiter.wait_to_claim(claim, &job, &Demand::from(1), &mut world.cx);
     world.wait(&job, 1);
     let blocking = |waiter| names(&world.limiter.explain_claim(&job, &Demand::from(1), waiter, 1_000));
     assert_eq!(blocking(Some(claim)), ["all [job=build] 2+1/2 waiting 1"]);
@@ -146,7 +147,8 @@ fn capacity_is_kept_for_requests_that_were_overtaken_too_often() {
     let (a, b) = (counter(&[("a", "1")]), counter(&[("b", "1")]));
     world.try_increment(&a, 1).unwrap();
     let waiter = world.wait(&counter(&[("a", "1"), ("b", "1")]), 2);
-    let place = world.limiter.wait_to_claim(&counter(&[("a", "1"), ("b", "1")]), &Demand::from(1), &mut world.cx);
+    let place = world.cx.new_waiter_without_caller();
+    world.limiter.wait_to_claim(place, &counter(&[("a", "1"), ("b", "1")]), &Demand::from(1), &mut world.cx);
     assert_eq!(world.resolved(), [], "it wants more than a allows");
     world.limit("a", 2, RuleMode::Enforce);
     for _ in 0..crate::limits::OVERTAKING_MAX {

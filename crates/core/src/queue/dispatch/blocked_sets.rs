@@ -46,7 +46,7 @@ pub(in crate::queue) struct BlockedSets {
 }
 
 impl BlockedSets {
-    pub(super) fn note_denial(&mut self) {
+    pub(super) fn count_denial(&mut self) {
         self.denials += 1;
     }
 

@@ -1,4 +1,5 @@
-//! Items with a weight or a cost above 1. Lighter ones do not starve them.
+//! Reserves capacity for an item that others would keep overtaking: increments that wait, or lighter items if it is *heavy*, with a
+//! weight or a cost above 1.
 //!
 //! ```text
 //!  a light item is about to get capacity ──► does the same limit block a heavier one that is ahead of it?
@@ -13,16 +14,16 @@ use willow_model::Id;
 use super::{
     channel_order::{ChannelOrder, Rank},
     limit_turns::{next_of_each_weight, stop_under_limit, take_turn, turn_after},
-    overtaken::overtaken_by,
+    overtaken::{next_in_turn, overtaken_by},
     picker::Picker,
     sides::takers_of,
-    waiting_claims::{entry_without_claim, join_wait_queue},
+    waiting_claims::{entry_without_claim, join_wait_queue, join_wait_queue_at, note_blocking_limit, note_denial},
 };
 use crate::{
     Context, Feature,
-    limiter::Limiter,
+    limiter::{Limiter, PassedWatch},
     queue::{
-        Queues,
+        Queues, ROW_CHANGED,
         state::rows::{BlockedBy, Channel, PoolEntry},
     },
     table::Slot,
@@ -109,6 +110,38 @@ pub(super) fn reserve_after_request(
     match picker_for(queues, heavy, takers.first().map(|(_, request)| &**request), cx) {
         Some(picker) => reserve(queues, (heavy, bucket), &picker, limiter, cx),
         None => join_wait_queue(queues, heavy, bucket, limiter, cx),
+    }
+}
+
+/// An increment has begun to wait. The next item for which a worker waits goes ahead of it, unless an item is in that wait queue already.
+pub(super) fn reserve_before_increment(
+    queues: &mut Queues,
+    passed: &PassedWatch,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let bucket = passed.bucket;
+    let has_position =
+        queues.waiting_claims.caused_by(bucket).take(COMPARED).any(|claim| limiter.waits_for(claim, bucket));
+    if has_position || queues.waiting_claims.is_full() || queues.consumers.is_empty() {
+        return;
+    }
+    let Some((request, channels)) = next_in_turn(queues, (bucket, passed.most), cx) else { return };
+    for slot in channels {
+        cx.work.spend(ROW_CHANGED);
+        let picker = Picker::with_cursor(queues, queues.channel_row(slot).queue, &request, cx);
+        take_turn(queues, slot, bucket, &picker, cx);
+        let demand = queues.demand_of(slot);
+        let Some(denied) = limiter.denial_beside(passed, &queues.counter_of(slot), &demand, cx) else {
+            return join_wait_queue_at(queues, slot, (bucket, passed.ahead), limiter, cx);
+        };
+        // Its claim would be of no use, and the channel must not hide those behind it.
+        let other = denied.bucket;
+        let blocked_by = note_denial(queues, slot, &demand, denied);
+        if note_blocking_limit(queues, slot, other, false) {
+            join_wait_queue(queues, slot, other, limiter, cx);
+        }
+        queues.block_channel(slot, blocked_by, limiter);
     }
 }
 

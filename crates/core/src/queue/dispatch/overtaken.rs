@@ -20,7 +20,10 @@ use super::{
 use crate::{
     Context,
     cursor::Stop,
-    queue::{Queues, state::rows::Channel},
+    queue::{
+        Queues,
+        state::rows::{BlockedBy, Channel},
+    },
     table::Slot,
     types::dequeue::{Dequeue, Order},
 };
@@ -39,7 +42,7 @@ pub(super) fn overtaken_by(
     let blocked = blocked_channels(queues, (bucket, amount), cx);
     if let Some(Side { queue, request, .. }) = side_before(queues, &blocked, bucket, picker, cx) {
         let mut other = Picker::with_cursor(queues, queue, &request, cx);
-        if let Some(next) = next_of_side(queues, &blocked, (bucket, amount), &other, cx) {
+        if let Some(next) = wanted_by_side(queues, &blocked, (bucket, amount), &other, cx).first().copied() {
             let is_next = match pick_channel(queues, &mut other, cx) {
                 Pick::Channel(available) => goes_before(queues, next, available, bucket, &other),
                 Pick::Nothing | Pick::Later => true,
@@ -49,9 +52,28 @@ pub(super) fn overtaken_by(
             }
         }
     }
-    let own = next_of_side(queues, &blocked, (bucket, amount), picker, cx);
+    let own = wanted_by_side(queues, &blocked, (bucket, amount), picker, cx).first().copied();
     let own = own.filter(|next| goes_before(queues, *next, slot, bucket, picker));
     own.or_else(|| older_for_pollers(queues, &blocked, slot, picker)).map(|next| (next, None))
+}
+
+/// The request of the side whose turn under the bucket is next, and its blocked channels that need at most so much, in its order.
+pub(super) fn next_in_turn(
+    queues: &Queues,
+    (bucket, most): (Id, u64),
+    cx: &mut Context,
+) -> Option<(Arc<Dequeue>, Vec<Slot<Channel>>)> {
+    let fits =
+        |slot| matches!(queues.channel_row(slot).blocked_by, Some(BlockedBy::Limit { weight, .. }) if weight <= most);
+    let mut blocked = blocked_channels(queues, (bucket, 0), cx);
+    blocked.retain(|it| fits(it.channel));
+    let side =
+        sides_of(queues, &blocked, bucket, cx).into_iter().min_by_key(|side| queues.cursors.used(&side.cursor))?;
+    let picker = Picker::with_cursor(queues, side.queue, &side.request, cx);
+    let mut next = wanted_by_side(queues, &blocked, (bucket, 0), &picker, cx);
+    next.retain(|slot| fits(*slot));
+    next.dedup();
+    Some((Arc::clone(&side.request), next))
 }
 
 /// The side whose last turn under the bucket is longest ago, unless that is the side of this picker.
@@ -69,14 +91,14 @@ fn side_before(
     (queues.cursors.used(&first.cursor) <= queues.cursors.used(&own)).then_some(first)
 }
 
-/// The first of the blocked channels that the side of this picker wants.
-fn next_of_side(
+/// The blocked channels that the side of this picker wants, in its order.
+fn wanted_by_side(
     queues: &Queues,
     blocked: &[Blocked],
     (bucket, amount): (Id, u64),
     picker: &Picker<'_>,
     cx: &mut Context,
-) -> Option<Slot<Channel>> {
+) -> Vec<Slot<Channel>> {
     let (state, stop) = (queues.state(picker.queue), stop_under_limit(&queues.cursors, picker, bucket));
     let is_wanted = |Blocked { channel, takers }: &&Blocked| {
         let is_ranked = picker.dequeue.is_ranked() && takers.iter().any(|(_, request)| request.is_ranked());
@@ -88,8 +110,9 @@ fn next_of_side(
         cx.work.spend(picker.row_cost);
         wants(&queues.channels, state, picker, channel) && lacks_capacity(queues, channel, amount, cx)
     });
-    let wanted = blocked.iter().filter(is_wanted).map(|it| it.channel).chain(nearest);
-    wanted.min_by_key(|channel| place(queues, *channel, stop, picker))
+    let mut wanted: Vec<_> = blocked.iter().filter(is_wanted).map(|it| it.channel).chain(nearest).collect();
+    wanted.sort_by_cached_key(|channel| place(queues, *channel, stop, picker));
+    wanted
 }
 
 /// Whether the first channel is before the second one, for this picker under this bucket.

@@ -20,7 +20,7 @@ use super::{
     blocked_sets::open_blocked_set,
     consumer_groups::Taker,
     contention::{Opening, serve_in_order},
-    heavy_items::reserve_after_request,
+    heavy_items::{reserve_after_request, reserve_before_increment},
     oversized_items::start_oversized_rechecks,
     sides::{COMPARED, give_turn},
     take_items::Scope,
@@ -110,6 +110,10 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         }
         for overtaken in limiter.take_overtaken_watches() {
             reserve_after_request(queues, overtaken, limiter, cx);
+            is_done = false;
+        }
+        for passed in limiter.take_passed_watches() {
+            reserve_before_increment(queues, &passed, limiter, cx);
             is_done = false;
         }
         for claim in limiter.take_ready_claims() {

@@ -64,7 +64,7 @@ pub(super) fn give_turn(
         return None;
     }
     let mut sides = Vec::new();
-    for bucket in buckets {
+    for bucket in buckets.iter().copied() {
         if cx.work.is_spent() {
             return None;
         }
@@ -84,6 +84,14 @@ pub(super) fn give_turn(
     let name = |side: &Side| side.cursor.for_conditions(b"first");
     let first = sides.iter().min_by_key(|side| (queues.cursors.used(&name(side)), side.oldest))?;
     let stop = Stop::at(queues.queue_row(first.queue).id);
+    if sides.len() >= COMPARED {
+        // There may be more, which only their age can serve. It decides every other time.
+        let by_age = CursorName::new(buckets[0].as_bytes(), "").for_conditions(b"by age");
+        if sides.iter().any(|side| queues.cursors.used(&name(side)) > queues.cursors.used(&by_age)) {
+            queues.cursors.advance(by_age, stop, cx);
+            return None;
+        }
+    }
     queues.cursors.advance(name(first), stop, cx);
     // The best channel of a ranked side may be for a younger consumer.
     if is_oldest(first) && !(first.request.is_ranked() && queues.state(first.queue).groups.count() > 1) {

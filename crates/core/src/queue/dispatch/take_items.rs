@@ -17,12 +17,12 @@ use super::{
     pick_channel::pick_channel,
     picker::{Pick, Picker},
     sides::takers_of,
-    waiting_claims::note_blocking_limit,
+    waiting_claims::{note_blocking_limit, note_denial},
 };
 use crate::{
     Context, Feature, WaiterId,
     declaration::ApplyCost,
-    limiter::{Denied, Limiter},
+    limiter::Limiter,
     limits,
     paging::draw::mix,
     queue::{
@@ -257,7 +257,7 @@ fn try_channel(
         Err(blocked_by) => blocked_by,
     };
     cx.work.spend(DENIED);
-    queues.blocked_sets.note_denial();
+    queues.blocked_sets.count_denial();
     if let BlockedBy::Limit { bucket, weight } = blocked_by {
         if set_aside_next_item(queues, channel, limiter, cx) {
             picker.forget_found();
@@ -306,11 +306,7 @@ fn claim_capacity(
     let demand = queues.demand_of(slot);
     match limiter.claim(&counter, &demand, waiter, cx) {
         Ok(windows) => Ok((counter, windows)),
-        Err(Denied { bucket, amount, unit }) => {
-            let channel = queues.channel_mut(slot);
-            (channel.is_blocked_at_zero, channel.blocking_unit) = (amount > demand.of(unit.as_deref()), unit);
-            Err(BlockedBy::Limit { bucket, weight: amount })
-        }
+        Err(denied) => Err(note_denial(queues, slot, &demand, denied)),
     }
 }
 

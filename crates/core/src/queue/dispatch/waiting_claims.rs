@@ -18,7 +18,7 @@ use super::picker::{Picker, may_take};
 use crate::{
     Context, Feature, WaiterId,
     context::timer::Timer,
-    limiter::Limiter,
+    limiter::{Demand, Denied, Limiter},
     queue::{
         PauseKind, Queues,
         state::{
@@ -51,7 +51,9 @@ pub(in crate::queue) struct WaitingClaims {
     cancelled: Vec<WaiterId>,
     /// See [`LimitHistory::is_owed`].
     owed: BTreeSet<(Slot<QueueRow>, Slot<Channel>)>,
-    /// The waiting claims, by [`LimitHistory::check_ms`].
+    /// The waiting claims, by [`LimitHistory::bucket`].
+    by_bucket: BTreeSet<(Id, WaiterId)>,
+    /// The same, by [`LimitHistory::check_ms`].
     by_check: BTreeSet<(Option<u64>, Slot<Channel>)>,
     /// Those with [`LimitHistory::is_unwanted`].
     unwanted: BTreeSet<(Slot<QueueRow>, Slot<Channel>)>,
@@ -63,9 +65,10 @@ impl WaitingClaims {
     /// Notes what the row of a channel says.
     pub(in crate::queue) fn insert(&mut self, slot: Slot<Channel>, channel: &Channel) {
         let Some(history) = &channel.limit_history else { return };
-        self.channels.extend(history.waiter.map(|claim| (claim, slot)));
         self.owed.extend(history.is_owed.then_some((channel.queue, slot)));
-        if history.waiter.is_some() {
+        if let Some(claim) = history.waiter {
+            self.channels.insert(claim, slot);
+            self.by_bucket.insert((history.bucket, claim));
             self.by_check.insert((history.check_ms, slot));
             self.unwanted.extend(history.is_unwanted.then_some((channel.queue, slot)));
         }
@@ -77,6 +80,7 @@ impl WaitingClaims {
         self.owed.remove(&(channel.queue, slot));
         if let Some(claim) = history.waiter {
             self.channels.remove(&claim);
+            self.by_bucket.remove(&(history.bucket, claim));
             self.by_check.remove(&(history.check_ms, slot));
             self.unwanted.remove(&(channel.queue, slot));
         }
@@ -132,6 +136,11 @@ impl WaitingClaims {
 
     pub(in crate::queue) fn channel_of(&self, claim: WaiterId) -> Option<Slot<Channel>> {
         self.channels.get(&claim).copied()
+    }
+
+    /// The claims that have joined the wait queues because of this bucket.
+    pub(super) fn caused_by(&self, bucket: Id) -> impl Iterator<Item = WaiterId> {
+        self.by_bucket.range((bucket, WaiterId(0))..).take_while(move |(of, _)| *of == bucket).map(|(_, claim)| *claim)
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -211,6 +220,13 @@ pub(super) fn entry_without_claim(queues: &Queues, slot: Slot<Channel>, cx: &mut
         .filter(|_| !has_claim && !is_paused && pause_of(&queues.channels, &queues.queue_states, slot, cx).is_none())
 }
 
+/// Notes in a channel what a limit has denied to its next item.
+pub(super) fn note_denial(queues: &mut Queues, slot: Slot<Channel>, demand: &Demand, denied: Denied) -> BlockedBy {
+    let (channel, Denied { bucket, amount, unit }) = (queues.channel_mut(slot), denied);
+    (channel.is_blocked_at_zero, channel.blocking_unit) = (amount > demand.of(unit.as_deref()), unit);
+    BlockedBy::Limit { bucket, weight: amount }
+}
+
 /// A consumer wants the channel, but this limit blocks it. True if its claim must wait in the wait queue from now on, because again and
 /// again it was another limit before, or the channel `is_next` and others have taken the capacity, or its claim has lapsed.
 pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, bucket: Id, is_next: bool) -> bool {
@@ -240,7 +256,19 @@ pub(super) fn join_wait_queue(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
-    let waiter = limiter.wait_to_claim(&queues.counter_of(slot), &queues.demand_of(slot), cx);
+    let waiter = cx.new_waiter_without_caller();
+    join_wait_queue_at(queues, slot, (bucket, waiter), limiter, cx);
+}
+
+/// [`join_wait_queue`] at the position of an unused id.
+pub(super) fn join_wait_queue_at(
+    queues: &mut Queues,
+    slot: Slot<Channel>,
+    (bucket, waiter): (Id, WaiterId),
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    limiter.wait_to_claim(waiter, &queues.counter_of(slot), &queues.demand_of(slot), cx);
     let join = |history: &mut LimitHistory| (history.waiter, history.is_unwanted) = (Some(waiter), false);
     queues.waiting_claims.change_limit_history(&mut queues.channels, slot, bucket, join);
 }

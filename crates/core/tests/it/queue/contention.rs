@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use willow_core::{
     Outcome, Reply, WaiterId,
-    limiter::{CreateOverride, Increment, Limit, Selector},
+    limiter::{CreateOverride, Limit, Selector},
     queue::{self, CreateQueue, Delivery, Dequeue, Enqueue, Order, PauseKind},
 };
 use willow_model::{
@@ -13,7 +13,7 @@ use willow_model::{
 };
 
 use crate::support::{
-    check_replay_and_restore, kv, pattern,
+    check_replay_and_restore, pattern,
     queue::{Bench, config, data, dequeue, item, of, updatable, with},
 };
 
@@ -58,7 +58,7 @@ impl Workers {
     }
 }
 
-fn deliveries_of(reply: Reply) -> Vec<Delivery> {
+pub(super) fn deliveries_of(reply: Reply) -> Vec<Delivery> {
     let Ok(Outcome::Queue(queue::Outcome::Dequeued(deliveries))) = reply else { panic!("{reply:?}") };
     deliveries
 }
@@ -67,7 +67,7 @@ pub(super) fn worker(query: &str, order: Order) -> Dequeue {
     Dequeue { order, ..dequeue(query, 100, 60_000) }
 }
 
-fn limited_to(limit: u64) -> Bench {
+pub(super) fn limited_to(limit: u64) -> Bench {
     let mut bench = Bench::new(config());
     bench.rule("db", "pool=db", limit);
     bench
@@ -78,7 +78,7 @@ pub(super) fn add_share(bench: &mut Bench, key_values: &str) {
     add_share_of(bench, key_values, 1);
 }
 
-fn add_share_of(bench: &mut Bench, key_values: &str, guarantee: u64) {
+pub(super) fn add_share_of(bench: &mut Bench, key_values: &str, guarantee: u64) {
     let (rule, key_values) = (Selector::Name("db".into()), pattern(key_values));
     let share = CreateOverride {
         rule,
@@ -406,90 +406,6 @@ fn light_and_heavy_items_take_turns_if_each_has_several_workers() {
     }
 }
 
-/// Two queues, of which `q` has the items of `kind=own`, and `other` those of a borrower.
-fn with_owner_and_borrower(limit: Limit, guarantee: u64, channels: u64) -> Bench {
-    let mut bench = Bench::new(config());
-    bench.rule_with("db", "pool=db", limit);
-    add_share_of(&mut bench, "kind=own", guarantee);
-    bench.logged.call(CreateQueue { name: "other".into(), key_values: None, config: config() });
-    for kind in ["b", "own"] {
-        let items = (0..100).map(|n| item(&format!("pool=db kind={kind} n={}", n % channels), kind)).collect();
-        bench.logged.call(Enqueue { queue: queue_of(kind), items });
-    }
-    bench
-}
-
-fn queue_of(kind: &str) -> Selector {
-    Selector::Name(if kind == "own" { "q" } else { "other" }.into())
-}
-
-fn worker_of(kind: &str, order: &Order) -> Dequeue {
-    Dequeue { queue: queue_of(kind), max_items: 1, lease_ms: Some(3_600_000), ..worker("", order.clone()) }
-}
-
-#[test]
-fn a_share_keeps_its_guarantee_against_another_queue() {
-    for (channels, order) in [1, 100].into_iter().flat_map(|channels| orders().map(|order| (channels, order))) {
-        let mut bench = with_owner_and_borrower(Limit::At(10), 8, channels);
-        let borrowed = bench.take(Dequeue { max_items: 10, ..worker_of("b", &order) });
-        let mut workers = Workers::new(bench, ["b", "own"].map(|kind| worker_of(kind, &order)));
-        workers.running = borrowed;
-        for step in 1..60 {
-            let done = workers.running.remove(0);
-            workers.bench.logged.call(queue::Ack { queue: queue_of(data(&done)), items: vec![of(&done)] });
-            workers.receive();
-            let own = workers.running.iter().filter(|it| data(it) == "own").count();
-            assert!(own >= step.min(8), "{order:?}, {channels} channels: {:?}", workers.starts);
-        }
-        check_replay_and_restore(&mut workers.bench.logged, channels);
-    }
-}
-
-#[test]
-fn a_share_of_a_rate_limit_gets_its_part_of_each_window() {
-    for (channels, order, has_increments) in [(1, false), (100, false), (1, true), (100, true)]
-        .into_iter()
-        .flat_map(|(a, b)| orders().map(|order| (a, order, b)))
-    {
-        let mut bench = with_owner_and_borrower(Limit::new(Some(10), Some(1000)), 8, channels);
-        for _ in 0..10 {
-            bench.logged.pass(100);
-            assert_eq!(bench.take(worker_of("b", &order)).len(), 1);
-        }
-        for _ in 0..if has_increments { 100 } else { 0 } {
-            let (key_values, costs) = (kv("pool=db kind=b"), Default::default());
-            let (hold_ttl_ms, owner, within) = (None, None, Default::default());
-            bench
-                .apply(Increment { key_values, amount: 1, hold_ttl_ms, wait_ms: 60_000, owner, within, costs })
-                .expect("it waits");
-        }
-        let mut workers = Workers::new(bench, ["b", "own"].map(|kind| worker_of(kind, &order)));
-        for _ in 0..500 {
-            workers.bench.logged.pass(10);
-            workers.receive();
-        }
-        // An increment may get one of each window first.
-        let own = workers.starts.iter().filter(|kind| *kind == "own").count();
-        assert!(own >= 36, "{order:?}, {channels} channels, {has_increments}: {own} in {:?}", workers.starts);
-        check_replay_and_restore(&mut workers.bench.logged, channels);
-    }
-}
-
-#[test]
-fn a_borrower_is_preempted_for_the_first_worker_of_another_queue() {
-    for wait_ms in [0, 60_000] {
-        let mut bench = with_owner_and_borrower(Limit::At(2), 1, 1);
-        let borrowed = bench.take(Dequeue { max_items: 2, ..worker_of("b", &Order::Priority) });
-        bench.apply(Dequeue { wait_ms, ..worker_of("own", &Order::Priority) }).expect("a queue");
-        let extend = queue::Extend { queue: queue_of("b"), delivered: of(&borrowed[0]), lease_ms: None };
-        let renewed = bench.apply(extend);
-        assert!(
-            matches!(renewed, Ok(Outcome::Queue(queue::Outcome::Extended { is_wanted_back: true, .. }))),
-            "{renewed:?}"
-        );
-    }
-}
-
 #[test]
 fn urgent_items_go_first_behind_thousands_that_another_limit_blocks() {
     for (second_queue, order) in [("q", Order::Priority), ("other", Order::Priority), ("q", fair())] {
@@ -535,4 +451,27 @@ fn urgent_items_go_first_behind_thousands_that_another_limit_blocks() {
             assert!(starts.contains('l') && !starts.contains("ll"), "{second_queue}, {order:?}: {starts}");
         }
     }
+}
+
+#[test]
+fn more_queues_than_are_compared_all_get_their_turns() {
+    let mut bench = limited_to(0);
+    let names: Vec<_> = (0..40).map(|number| format!("q{number}")).collect();
+    for name in &names {
+        bench.logged.call(CreateQueue { name: name.as_str().into(), key_values: None, config: config() });
+        bench
+            .logged
+            .call(Enqueue { queue: Selector::Name(name.as_str().into()), items: vec![item("pool=db", name); 40] });
+    }
+    let request =
+        |name: &String| Dequeue { queue: Selector::Name(name.as_str().into()), ..worker("", Order::Priority) };
+    let mut workers = Workers::new(bench, names.iter().map(request));
+    workers.bench.set_limit("db", 1);
+    for _ in 0..400 {
+        workers.receive();
+        let done = workers.running.remove(0);
+        workers.bench.logged.call(queue::Ack { queue: Selector::Name(data(&done).into()), items: vec![of(&done)] });
+    }
+    let turns: Vec<_> = names.iter().map(|name| workers.starts.iter().filter(|start| *start == name).count()).collect();
+    assert!(turns.iter().all(|turns| (7..=14).contains(turns)), "{turns:?}");
 }

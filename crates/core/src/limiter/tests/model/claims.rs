@@ -12,8 +12,10 @@ impl Run {
     pub(super) fn wait_to_claim(&mut self) {
         let key_values = self.random.counter().with_reserved(willow_model::reserved::QUEUE_NAME, "q").unwrap();
         let weight = 1 + self.random.below(3);
-        let waiter = self.world.limiter.wait_to_claim(&key_values, &weight.into(), &mut self.world.cx);
-        assert_eq!(self.twin.limiter.wait_to_claim(&key_values, &weight.into(), &mut self.twin.cx), waiter);
+        let waiter = self.world.cx.new_waiter_without_caller();
+        assert_eq!(self.twin.cx.new_waiter_without_caller(), waiter);
+        self.world.limiter.wait_to_claim(waiter, &key_values, &weight.into(), &mut self.world.cx);
+        self.twin.limiter.wait_to_claim(waiter, &key_values, &weight.into(), &mut self.twin.cx);
         self.channels.waiting.insert(waiter, (key_values, weight));
     }
 

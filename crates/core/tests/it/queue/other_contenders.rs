@@ -1,0 +1,163 @@
+//! Workers compete for a limit with the shares of other queues, and with increments that wait.
+
+use std::collections::BTreeMap;
+
+use willow_core::{
+    Outcome,
+    limiter::{Increment, Limit, Selector},
+    queue::{self, CreateQueue, Dequeue, Enqueue, Order},
+};
+
+use super::contention::{Workers, add_share_of, deliveries_of, limited_to, orders, worker};
+use crate::support::{
+    check_replay_and_restore, kv,
+    queue::{Bench, config, data, item, of},
+};
+
+/// Two queues, of which `q` has the items of `kind=own`, and `other` those of a borrower.
+fn with_owner_and_borrower(limit: Limit, guarantee: Option<u64>, channels: u64) -> Bench {
+    let mut bench = Bench::new(config());
+    bench.rule_with("db", "pool=db", limit);
+    guarantee.into_iter().for_each(|guarantee| add_share_of(&mut bench, "kind=own", guarantee));
+    bench.logged.call(CreateQueue { name: "other".into(), key_values: None, config: config() });
+    for kind in ["b", "own"] {
+        let items = (0..100).map(|n| item(&format!("pool=db kind={kind} n={}", n % channels), kind)).collect();
+        bench.logged.call(Enqueue { queue: queue_of(kind), items });
+    }
+    bench
+}
+
+fn queue_of(kind: &str) -> Selector {
+    Selector::Name(if kind == "own" { "q" } else { "other" }.into())
+}
+
+fn worker_of(kind: &str, order: &Order) -> Dequeue {
+    Dequeue {
+        queue: queue_of(kind),
+        max_items: 1,
+        lease_ms: Some(3_600_000),
+        wait_ms: 3_600_000,
+        ..worker("", order.clone())
+    }
+}
+
+#[test]
+fn a_share_keeps_its_guarantee_against_another_queue() {
+    for (channels, order) in [1, 100].into_iter().flat_map(|channels| orders().map(|order| (channels, order))) {
+        let mut bench = with_owner_and_borrower(Limit::At(10), Some(8), channels);
+        let borrowed = bench.take(Dequeue { max_items: 10, ..worker_of("b", &order) });
+        let mut workers = Workers::new(bench, ["b", "own"].map(|kind| worker_of(kind, &order)));
+        workers.running = borrowed;
+        for step in 1..60 {
+            let done = workers.running.remove(0);
+            workers.bench.logged.call(queue::Ack { queue: queue_of(data(&done)), items: vec![of(&done)] });
+            workers.receive();
+            let own = workers.running.iter().filter(|it| data(it) == "own").count();
+            assert!(own >= step.min(8), "{order:?}, {channels} channels: {:?}", workers.starts);
+        }
+        check_replay_and_restore(&mut workers.bench.logged, channels);
+    }
+}
+
+#[test]
+fn a_share_of_a_rate_limit_gets_its_part_of_each_window() {
+    for (channels, order, has_increments) in [(1, false), (100, false), (1, true), (100, true)]
+        .into_iter()
+        .flat_map(|(a, b)| orders().map(|order| (a, order, b)))
+    {
+        let mut bench = with_owner_and_borrower(Limit::new(Some(10), Some(1000)), Some(8), channels);
+        for _ in 0..10 {
+            bench.logged.pass(100);
+            assert_eq!(bench.take(worker_of("b", &order)).len(), 1);
+        }
+        for _ in 0..if has_increments { 100 } else { 0 } {
+            bench.apply(waiting_increment()).expect("it waits");
+        }
+        let mut workers = Workers::new(bench, ["b", "own"].map(|kind| worker_of(kind, &order)));
+        for _ in 0..500 {
+            workers.bench.logged.pass(10);
+            workers.receive();
+        }
+        // An increment may get one of each window first.
+        let own = workers.starts.iter().filter(|kind| *kind == "own").count();
+        assert!(own >= 36, "{order:?}, {channels} channels, {has_increments}: {own} in {:?}", workers.starts);
+        check_replay_and_restore(&mut workers.bench.logged, channels);
+    }
+}
+
+#[test]
+fn a_borrower_is_preempted_for_the_first_worker_of_another_queue() {
+    for wait_ms in [0, 60_000] {
+        let mut bench = with_owner_and_borrower(Limit::At(2), Some(1), 1);
+        let borrowed = bench.take(Dequeue { max_items: 2, ..worker_of("b", &Order::Priority) });
+        bench.apply(Dequeue { wait_ms, ..worker_of("own", &Order::Priority) }).expect("a queue");
+        let extend = queue::Extend { queue: queue_of("b"), delivered: of(&borrowed[0]), lease_ms: None };
+        let renewed = bench.apply(extend);
+        assert!(
+            matches!(renewed, Ok(Outcome::Queue(queue::Outcome::Extended { is_wanted_back: true, .. }))),
+            "{renewed:?}"
+        );
+    }
+}
+
+#[test]
+fn items_take_turns_with_holds_that_keep_waiting() {
+    for (channels, order, holders) in
+        [(1, 1), (100, 1), (100, 3)].into_iter().flat_map(|(a, b)| orders().map(|order| (a, order, b)))
+    {
+        let mut bench = with_owner_and_borrower(Limit::At(0), None, channels);
+        let requests = ["b", "own"].map(|kind| worker_of(kind, &order));
+        let mut waiting: BTreeMap<_, _> =
+            requests.into_iter().map(|request| (bench.wait(request.clone()), request)).collect();
+        let hold = Increment { hold_ttl_ms: Some(60_000), ..waiting_increment() };
+        (0..holders).for_each(|_| drop(bench.apply(hold.clone()).expect("it waits")));
+        bench.set_limit("db", 1);
+        let mut starts = Vec::new();
+        for _ in 0..40 {
+            let (waiter, reply) = bench.logged.take_resolved().remove(0);
+            if let Some(request) = waiting.remove(&waiter) {
+                let done = deliveries_of(reply).remove(0);
+                starts.push(data(&done).to_owned());
+                waiting.insert(bench.wait(request.clone()), request);
+                bench.logged.call(queue::Ack { queue: queue_of(data(&done)), items: vec![of(&done)] });
+            } else {
+                starts.push("hold".to_owned());
+                bench.apply(hold.clone()).expect("it waits");
+                bench.logged.pass(60_001);
+            }
+        }
+        let count = |kind: &str| starts.iter().filter(|start| *start == kind).count();
+        let is_fair = count("b").abs_diff(count("own")) <= 1
+            && count("b") + count("own") >= 40 / (holders + 2)
+            && count("hold") >= 20;
+        assert!(starts[0] != "hold" && is_fair, "{order:?}, {channels} channels: {starts:?}");
+        check_replay_and_restore(&mut bench.logged, channels);
+    }
+}
+
+fn waiting_increment() -> Increment {
+    let (key_values, costs, within) = (kv("pool=db kind=b"), Default::default(), Default::default());
+    Increment { key_values, amount: 1, hold_ttl_ms: None, wait_ms: 3_600_000, owner: None, within, costs }
+}
+
+#[test]
+fn items_that_another_limit_blocks_keep_no_position_among_holds() {
+    let mut bench = limited_to(0);
+    bench.rule("tenants", "tenant=big", 1);
+    bench.try_enqueue((0..100).map(|n| item(&format!("pool=db tenant=big n={n}"), "big")).collect());
+    bench.enqueue(item("pool=db tenant=small", "small"));
+    let worker = bench.wait(worker_of("own", &Order::Priority));
+    bench.apply(Increment { key_values: kv("tenant=big"), ..waiting_increment() }).expect("it has capacity");
+    let hold = Increment { hold_ttl_ms: Some(1000), ..waiting_increment() };
+    (0..2).for_each(|_| drop(bench.apply(hold.clone()).expect("it waits")));
+    bench.set_limit("db", 1);
+    let mut served = Vec::new();
+    for _ in 0..12 {
+        bench.apply(hold.clone()).expect("it waits");
+        bench.logged.pass(1001);
+        served.extend(bench.logged.take_resolved().into_iter().filter(|(waiter, _)| *waiter == worker));
+    }
+    let served: Vec<_> = served.into_iter().flat_map(|(_, reply)| deliveries_of(reply)).collect();
+    assert_eq!(served.iter().map(data).collect::<Vec<_>>(), ["small"]);
+    check_replay_and_restore(&mut bench.logged, 1);
+}
