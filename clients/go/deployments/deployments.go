@@ -247,6 +247,10 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 	if errors.Is(err, errNotRegained) {
 		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
+	if errors.Is(err, errOvertakes) {
+		// Without a delay, the item competes for the slot that it frees.
+		return reconcile.Result{RequeueAfter: time.Nanosecond}, nil
+	}
 	if processRefusals.say(ctx, err) {
 		return reconcile.Result{RequeueAfter: forbiddenPause}, nil
 	}

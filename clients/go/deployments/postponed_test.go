@@ -48,7 +48,11 @@ func TestAStartYieldsToAnEarlierOneThatWasPostponed(t *testing.T) {
 				running = append(running, willow.ItemInfo{KeyValues: willow.KV{"cluster": "main", "namespace": test.running, "name": "web"}})
 			}
 			for range 2 {
-				if err := r.checkOrder(t.Context(), second.Item, running); errors.Is(err, errNotRegained) != test.yields || err != nil && !test.yields {
+				start, err := r.queue.GetItem(t.Context(), second.Item)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if err := r.checkOrder(t.Context(), start, time.Now(), running); errors.Is(err, errNotRegained) != test.yields || err != nil && !test.yields {
 					t.Error(err)
 				}
 			}

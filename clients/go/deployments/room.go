@@ -37,7 +37,7 @@ func (r *rollouts) kinds() []*rollouts {
 }
 
 // checkRoom fails if a start, which has this item, would exceed a limit together with the rollouts that run without a slot, or
-// with the starts that they have postponed.
+// with the starts that are before it.
 func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	for _, kind := range r.kinds() {
 		// A kind that cannot list its objects must not stop the others for ever.
@@ -50,16 +50,30 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	if err != nil {
 		return err
 	}
-	if len(running) > 0 {
-		start, err := r.queue.GetItem(ctx, item)
-		if err != nil {
-			return err
-		}
-		if err := r.leaveRoom(ctx, start, start, running); err != nil {
-			return err
-		}
+	start, err := r.queue.GetItem(ctx, item)
+	if err != nil {
+		return err
 	}
-	return r.checkOrder(ctx, item, running)
+	read := time.Now()
+	if err := r.leaveRoom(ctx, start, start, running); err != nil {
+		return err
+	}
+	if err := r.checkOrder(ctx, start, read, running); err != nil {
+		return err
+	}
+	return r.checkAhead(ctx, start, read)
+}
+
+// isBefore reports whether an item that was just read has a higher priority than a start, or the same and a greater age.
+func isBefore(item willow.ItemInfo, start *willow.ItemInfo, read time.Time) bool {
+	return item.Priority > start.Priority || item.Priority == start.Priority && item.Age > start.Age+willow.MillisOf(time.Since(read))
+}
+
+func (r *rollouts) explainLimits(ctx context.Context, item *willow.ItemInfo) (*willow.Explanation, error) {
+	keys := willow.KV{"_willow_queue_name": r.queue.Name()}
+	maps.Copy(keys, item.KeyValues)
+	// All items have the weight and the costs of their queue.
+	return r.servers.Rules().Explain(ctx, willow.ExplainRequest{KeyValues: keys, Amount: uint64(item.Weight), Costs: item.Costs})
 }
 
 // leaveRoom fails if a start would exceed a limit together with these others, in place of the item that is in flight.
@@ -67,15 +81,12 @@ func (r *rollouts) leaveRoom(ctx context.Context, start, inFlight *willow.ItemIn
 	if len(others) == 0 {
 		return nil
 	}
-	keys := maps.Clone(start.KeyValues)
-	keys["_willow_queue_name"] = r.queue.Name()
 	// With a narrower grant, an explanation leaves out rules that apply all the same.
 	grant, err := r.servers.Access().Can(ctx, willow.CanRequest{Permission: "limits.read", Space: r.servers.SpaceName()})
 	if err != nil {
 		return err
 	}
-	// All items have the weight and the costs of their queue.
-	explanation, err := r.servers.Rules().Explain(ctx, willow.ExplainRequest{KeyValues: keys, Amount: uint64(start.Weight), Costs: start.Costs})
+	explanation, err := r.explainLimits(ctx, start)
 	switch {
 	case !grant.Allowed || errors.Is(err, willow.ErrForbidden):
 		return fmt.Errorf("%w: %s, whose limits the controller cannot read; it needs limits.read for all rules", errNotRegained, r.nameFor(start, others[0]))

@@ -52,7 +52,7 @@ func tryStart(t *testing.T, r *rollouts, namespace string) error {
 			t.Error(err)
 		}
 	}()
-	jobs := &rollouts{kind: Job, servers: r.servers, queue: r.queue}
+	jobs := &rollouts{kind: Job, servers: r.servers, queue: r.queue, written: r.written}
 	jobs.restores = &restores{rollouts: jobs, cluster: "main"}
 	allKinds.Store(r, true)
 	defer allKinds.Delete(r)
