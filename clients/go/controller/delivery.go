@@ -86,6 +86,8 @@ func (d *delivery[T]) end(failures int, now time.Time) (ended settlement[T], add
 		return ended, &wish{due: now.Add(delay), reason: d.reason}
 	case d.again.priority != d.priority:
 		return ended, d.again
+	case d.isRefunded && d.reason == "" && d.change == nil && after == 0:
+		ended.Action = willow.SettleActionRelease
 	case failures == d.failures+d.attempt || d.reason != "":
 		ended.Action, ended.Delay, ended.Reason = willow.SettleActionNack, &after, d.reason
 	case failures == d.failures:

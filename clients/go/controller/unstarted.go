@@ -14,7 +14,8 @@ const yieldDelay = 5 * time.Second
 // A Yielder is a queue in which an attempt that has achieved nothing need not hold other keys back. The queues of this package are
 // Yielders. Call its methods before Done.
 type Yielder[T comparable] interface {
-	// Refund returns what this attempt has counted under rate limits.
+	// Refund returns what this attempt has counted under rate limits. If the key is also requeued without a failure or a delay, its item
+	// returns to its position.
 	Refund(key T)
 	// Yield counts this attempt as failed, and makes its retry a new item at the back of the queue, without a priority. A retry normally
 	// keeps both, so keys that fail slowly can starve the others under a concurrency limit.

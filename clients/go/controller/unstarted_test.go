@@ -17,6 +17,16 @@ func TestAKeyThatYieldsGoesBehindAllOthers(t *testing.T) {
 	t.Run("in a queue that refuses new items", func(t *testing.T) { checkYield(t, true) })
 }
 
+func TestARefundedKeyThatIsRequeuedAtOnceKeepsItsPosition(t *testing.T) {
+	now := time.Now()
+	for delay, want := range map[time.Duration]willow.SettleAction{0: willow.SettleActionRelease, time.Second: willow.SettleActionAck} {
+		held := delivery[string]{attempt: 1, isRefunded: true, again: &wish{due: now.Add(delay)}}
+		if ended, add := held.end(0, now); ended.Action != want || add != nil || len(ended.Used) == 0 {
+			t.Errorf("after %v: %+v", delay, ended)
+		}
+	}
+}
+
 func checkYield(t *testing.T, isDraining bool) {
 	client := willowtest.Start(t).Client(t)
 	limiter := workqueue.NewTypedItemExponentialFailureRateLimiter[string](time.Millisecond, time.Millisecond)

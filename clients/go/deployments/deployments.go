@@ -226,6 +226,11 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		r.items.Refund(request)
 		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
+	if errors.Is(err, errOvertakes) {
+		// Without a failure or a delay, the item keeps its position, and competes for the slot that it frees.
+		r.items.Refund(request)
+		return reconcile.Result{RequeueAfter: time.Nanosecond}, nil
+	}
 	if err == nil && object != nil {
 		err = r.watch(ctx, object, oldFailure, replaced)
 	}
@@ -247,10 +252,6 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 	if errors.Is(err, errNotRegained) {
 		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
-	if errors.Is(err, errOvertakes) {
-		// Without a delay, the item competes for the slot that it frees.
-		return reconcile.Result{RequeueAfter: time.Nanosecond}, nil
-	}
 	if processRefusals.say(ctx, err) {
 		return reconcile.Result{RequeueAfter: forbiddenPause}, nil
 	}
@@ -270,6 +271,12 @@ func (r *rollouts) hasStarted(ctx context.Context, begun *unstructured.Unstructu
 	object := r.kind.object()
 	if r.places.hasUsed(begun) || r.objects.Get(ctx, client.ObjectKeyFromObject(begun), object) != nil || object.GetGeneration() < begun.GetGeneration() {
 		return true
+	}
+	if r.hasLeftTurn(object, begun) {
+		// If this fails, the turn is still open, and counts.
+		if closed := object.DeepCopy(); r.withdraw(ctx, closed) {
+			object = closed
+		}
 	}
 	revision := own(begun, Revision)
 	isOpen := openRevision(object) == revision && !hasCompleted(object)

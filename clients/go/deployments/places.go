@@ -53,7 +53,7 @@ type places struct {
 	// recovered has the running objects whose end was seen: a missed deadline, a false completion, or one before a restore of etcd.
 	recovered map[client.ObjectKey]bool
 	// used has the last [Turn] of each object that was seen to have its ReplicaSet.
-	used map[client.ObjectKey]string
+	used map[client.ObjectKey]usedTurn
 	// unplaced has the running objects that have yet to regain their slots.
 	unplaced     map[client.ObjectKey]bool
 	unplacedAsOf time.Time
@@ -104,12 +104,15 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 // noteUse needs the lock.
 func (p *places) noteUse(key client.ObjectKey, object *unstructured.Unstructured, exists bool) {
 	if p.used == nil {
-		p.used = map[client.ObjectKey]string{}
+		p.used = map[client.ObjectKey]usedTurn{}
 	}
 	if !exists {
 		delete(p.used, key)
 	} else if showsUse(object) {
-		p.used[key] = own(object, Turn)
+		seen := turnIn(object)
+		if known := p.used[key]; known.turn != seen.turn || known.revision < seen.revision {
+			p.used[key] = seen
+		}
 	}
 }
 
@@ -117,8 +120,9 @@ func (p *places) noteUse(key client.ObjectKey, object *unstructured.Unstructured
 func (p *places) hasUsed(object client.Object) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	turn, isKnown := p.used[client.ObjectKeyFromObject(object)]
-	return isKnown && turn == own(object, Turn)
+	seen, isKnown := p.used[client.ObjectKeyFromObject(object)]
+	given := turnIn(object)
+	return isKnown && seen.turn == given.turn && seen.revision >= given.revision
 }
 
 // isRewound reports whether an object that runs again may come from a restore of etcd.

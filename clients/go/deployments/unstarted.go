@@ -48,7 +48,7 @@ func hasUnusedTurn(object client.Object) bool {
 }
 
 // withdraw must succeed before the slot of a failed rollout with an unused turn is freed. Callers try again while the turn is unused.
-func (r *rollouts) withdraw(ctx context.Context, object *unstructured.Unstructured) {
+func (r *rollouts) withdraw(ctx context.Context, object *unstructured.Unstructured) (isDone bool) {
 	err := r.change(ctx, object, func(annotations map[string]string) {
 		annotations[Revision] = withdrawn + annotations[Revision]
 		if lacksReplicaSet(object) {
@@ -60,6 +60,13 @@ func (r *rollouts) withdraw(ctx context.Context, object *unstructured.Unstructur
 		log.FromContext(ctx).Error(err, "a rollout has not begun")
 		r.warnOfStart(object, err)
 	}
+	return err == nil
+}
+
+// hasLeftTurn reports whether Kubernetes has seen that an object was paused or changed, before it has used the turn that `begun` has got.
+func (r *rollouts) hasLeftTurn(object, begun *unstructured.Unstructured) bool {
+	return hasUnusedTurn(object) && own(object, Turn) == own(begun, Turn) && numberIn(object, 0, "status", "observedGeneration") >= object.GetGeneration() &&
+		(r.kind.isStopped(object) || templateHash(object) != templateHash(begun))
 }
 
 // unstarted lets no version begin without a turn, and none wait outside of the queue.

@@ -138,6 +138,25 @@ func TestATurnCountsAfterItsReplicaSetIsDeleted(t *testing.T) {
 	}
 }
 
+func TestATurnWhoseVersionIsRevertedOrPausedAtOnceDoesNotCount(t *testing.T) {
+	for name, revision := range map[string]string{"it is bound to the running version": "2", "it is paused": "3"} {
+		begun, _ := replacedIn(createError, map[string]string{Revision: "3", Turn: "item/1-token"})
+		object, _ := replacedIn("NewReplicaSetAvailable", map[string]string{Revision: revision, Turn: "item/1-token", revisionOf: "2"})
+		editCondition(object, "Progressing", map[string]any{"message": `ReplicaSet "web-2" has successfully progressed.`})
+		if revision == "3" {
+			editCondition(object, "Progressing", map[string]any{"reason": "DeploymentPaused", "message": "Deployment is paused"})
+			object.Object["spec"].(map[string]any)["paused"] = true
+		}
+		object.Object["status"].(map[string]any)["observedGeneration"] = object.GetGeneration()
+		r := newRollouts(t, object)
+		r.live = asStored(object, replicaSet("web-2", "2", "mine", 3, 3), false)
+		r.places.noteAll(Deployment).Create(event.CreateEvent{Object: object})
+		if r.hasStarted(t.Context(), begun, &claim{sent: time.Now(), token: "1-token"}) {
+			t.Error(name)
+		}
+	}
+}
+
 func TestOnlyATurnThatStartsARolloutCounts(t *testing.T) {
 	for name, test := range map[string]struct {
 		revision                    string

@@ -61,6 +61,17 @@ func binding(object client.Object) string {
 	return ""
 }
 
+// A usedTurn has the highest [Revision] that was seen with a [Turn]. After a revert, an unused turn is bound to the lower one that runs.
+type usedTurn struct {
+	turn     string
+	revision int
+}
+
+func turnIn(object client.Object) usedTurn {
+	revision, _ := strconv.Atoi(own(object, Revision))
+	return usedTurn{own(object, Turn), revision}
+}
+
 // showsUse reports whether the last turn of an object has got its ReplicaSet. An undo and a deletion of that can remove every trace later.
 func showsUse(object *unstructured.Unstructured) bool {
 	admitted, _ := strconv.Atoi(own(object, Revision))
