@@ -362,6 +362,25 @@ impl Limiter {
         })
     }
 
+    /// Whether a request does not fit beside what other shares use of their guarantees. They pass any reservation, so it might never fill.
+    pub(crate) fn is_crowded_out(&self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) -> bool {
+        let target = self.target_for(key_values, demand, cx.now_ms);
+        target.limits.iter().filter(|applied| applied.is_in_force && applied.requested > 1).any(|applied| {
+            let Some(bucket) = applied.bucket else { return false };
+            self.spend_on_shares(bucket, cx);
+            let own = self.share_of(&target, applied.limit).map(|share| share.limit);
+            let shares = self.share_buckets(self.buckets.get(bucket));
+            let shares = shares.filter_map(|share| self.share_in_use(self.buckets.get(share), cx.now_ms));
+            let kept = shares
+                .filter(|share| Some(share.limit) != own)
+                .map(|share| u128::from(share.guarantee - share.rest()))
+                .sum();
+            kept > 0
+                && self.rule_set.terms(applied.limit).denies()
+                && applied.requested > self.rule_set.terms(applied.limit).headroom(kept)
+        })
+    }
+
     /// What is left of the share of a request under this limit.
     fn rest_of_share(&self, target: &Target, limit: LimitRef) -> Option<u64> {
         let applied = self.share_of(target, limit)?;

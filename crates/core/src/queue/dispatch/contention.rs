@@ -323,9 +323,9 @@ impl Progress {
             let pools = queues.state(self.queue).pools.searched(true).inspect(|_| cx.work.spend(1));
             self.from =
                 *pools.filter_map(|(_, pool)| pool.in_order(ChannelOrder::Priority).range(self.from..).next()).min()?;
-            match find_taker(queues, self.from.2, false, WaiterId(0), cx) {
-                Taker::Consumer(taker) if is_ranked(queues, taker) => return Some((self.from.2, taker)),
-                Taker::Consumer(_) | Taker::Nobody => self.from.2 = Slot::of_doc(self.from.2.doc() + 1),
+            match ranked_taker(queues, self.from.2, cx) {
+                Taker::Consumer(taker) => return Some((self.from.2, taker)),
+                Taker::Nobody => self.from.2 = Slot::of_doc(self.from.2.doc() + 1),
                 Taker::AskFrom(_) => return None,
             }
         }
@@ -342,6 +342,17 @@ impl Progress {
         let (rank, taker) = best?;
         self.from = rank;
         Some((rank.2, taker))
+    }
+}
+
+/// The longest-waiting ranked consumer that wants a channel. An older one with another order may want it too, but take another.
+fn ranked_taker(queues: &Queues, channel: Slot<Channel>, cx: &mut Context) -> Taker {
+    let mut from = WaiterId(0);
+    loop {
+        match find_taker(queues, channel, false, from, cx) {
+            Taker::Consumer(taker) if !is_ranked(queues, taker) => from = WaiterId(taker.0 + 1),
+            taker => return taker,
+        }
     }
 }
 

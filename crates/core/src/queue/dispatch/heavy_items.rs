@@ -80,7 +80,7 @@ pub(super) fn reserve_for_heavier(
     buckets.retain(|(bucket, _)| queues.heavy_channels.has_any(*bucket));
     for (bucket, amount) in &buckets {
         let overtaken = if cx.has(Feature::BestItemFirst) {
-            overtaken_by(queues, slot, (*bucket, *amount), picker, cx)
+            overtaken_by(queues, slot, (*bucket, *amount), picker, limiter, cx)
         } else {
             overtaken_in_own_order(queues, (slot, light), (*bucket, *amount), picker, cx).map(|heavy| (heavy, None))
         };
@@ -157,7 +157,7 @@ pub(super) fn reserve(
     if cx.has(Feature::BestItemFirst) {
         let watched = limiter.watched_for(&queues.counter_of(slot), &queues.demand_of(slot), cx);
         for shared in watched.into_iter().map(|(shared, _)| shared).filter(|shared| *shared != bucket).chain([bucket]) {
-            let overtaken = overtaken_by(queues, slot, (shared, 0), picker, cx);
+            let overtaken = overtaken_by(queues, slot, (shared, 0), picker, limiter, cx);
             let overtaken = overtaken.filter(|(rival, _)| *rival != slot && queues.waiting_claims.has_room_for(2));
             if let Some((rival, request)) = &overtaken {
                 let other = picker_for(queues, *rival, request.as_deref(), cx);

@@ -1,4 +1,4 @@
-//! A reservation lasts only as long as workers ask for its channel.
+//! A reservation lasts only as long as workers ask for its channel, and shares leave room for it.
 //!
 //! ```text
 //!  wanted ── a check finds no waiting worker ──► unwanted ── the next check finds none ──► lapsed: the capacity is free for others
@@ -12,6 +12,7 @@ use super::{
     consumer_groups::Taker,
     picker::{Picker, wants},
     takers::find_taker,
+    waiting_claims::is_crowded_out,
 };
 use crate::{
     Context, WaiterId,
@@ -30,7 +31,7 @@ pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter,
     while let Some((slot, was_unwanted)) = queues.waiting_claims.due(&queues.channels, cx.now_ms) {
         cx.work.spend(ROW_CHANGED);
         let is_unwanted = !has_worker(queues, slot, limiter, cx);
-        if is_unwanted && was_unwanted {
+        if is_unwanted && was_unwanted || is_crowded_out(queues, slot, limiter, cx) {
             lapse(queues, slot, limiter, cx);
         } else {
             queues.waiting_claims.check_again(&mut queues.channels, slot, is_unwanted, cx);

@@ -16,10 +16,12 @@ use super::{
     pick_channel::pick_channel,
     picker::{Pick, Picker, wants},
     sides::{Blocked, Side, blocked_channels, lacks_capacity, sides_of},
+    waiting_claims::is_crowded_out,
 };
 use crate::{
     Context,
     cursor::Stop,
+    limiter::Limiter,
     queue::{
         Queues,
         state::rows::{BlockedBy, Channel},
@@ -37,12 +39,18 @@ pub(super) fn overtaken_by(
     slot: Slot<Channel>,
     (bucket, amount): (Id, u64),
     picker: &Picker<'_>,
+    limiter: &Limiter,
     cx: &mut Context,
 ) -> Option<Overtaken> {
-    let blocked = blocked_channels(queues, (bucket, amount), cx);
+    let mut blocked = blocked_channels(queues, (bucket, amount), cx);
+    blocked.retain(|it| !is_crowded_out(queues, it.channel, limiter, cx));
+    let first_of = |queues: &Queues, picker: &Picker<'_>, cx: &mut Context| {
+        let wanted = wanted_by_side(queues, &blocked, (bucket, amount), picker, cx);
+        wanted.into_iter().find(|channel| !is_crowded_out(queues, *channel, limiter, cx))
+    };
     if let Some(Side { queue, request, .. }) = side_before(queues, &blocked, bucket, picker, cx) {
         let mut other = Picker::with_cursor(queues, queue, &request, cx);
-        if let Some(next) = wanted_by_side(queues, &blocked, (bucket, amount), &other, cx).first().copied() {
+        if let Some(next) = first_of(queues, &other, cx) {
             let is_next = match pick_channel(queues, &mut other, cx) {
                 Pick::Channel(available) => goes_before(queues, next, available, bucket, &other),
                 Pick::Nothing | Pick::Later => true,
@@ -52,7 +60,7 @@ pub(super) fn overtaken_by(
             }
         }
     }
-    let own = wanted_by_side(queues, &blocked, (bucket, amount), picker, cx).first().copied();
+    let own = first_of(queues, picker, cx);
     let own = own.filter(|next| goes_before(queues, *next, slot, bucket, picker));
     own.or_else(|| older_for_pollers(queues, &blocked, slot, picker)).map(|next| (next, None))
 }

@@ -74,6 +74,14 @@ pub(super) fn give_turn(
             let blocked_by = queues.channel_row(it.channel).blocked_by;
             matches!(blocked_by, Some(BlockedBy::Limit { weight, .. }) if limiter.has_capacity(bucket, weight, cx.now_ms))
         });
+        let is_owner = |it: &Blocked| {
+            !it.takers.is_empty()
+                && limiter.is_guaranteed(&queues.counter_of(it.channel), &queues.demand_of(it.channel), cx.now_ms)
+        };
+        // Nor must capacity that goes to a share.
+        if limiter.has_shares() && blocked.iter().any(is_owner) {
+            return None;
+        }
         sides.extend(sides_of(queues, &blocked, bucket, cx));
     }
     let is_oldest = |side: &Side| offered.is_empty() && sides.iter().all(|other| side.oldest <= other.oldest);
@@ -82,6 +90,12 @@ pub(super) fn give_turn(
     }
     // Another name, because the side may get no capacity in its turn.
     let name = |side: &Side| side.cursor.for_conditions(b"first");
+    // A new side starts at the back. Otherwise, a worker whose query keeps changing would always be next.
+    for side in &sides {
+        if queues.cursors.used(&name(side)).is_none() {
+            queues.cursors.advance(name(side), Stop::at(queues.queue_row(side.queue).id), cx);
+        }
+    }
     let first = sides.iter().min_by_key(|side| (queues.cursors.used(&name(side)), side.oldest))?;
     let stop = Stop::at(queues.queue_row(first.queue).id);
     if sides.len() >= COMPARED {

@@ -220,6 +220,13 @@ pub(super) fn entry_without_claim(queues: &Queues, slot: Slot<Channel>, cx: &mut
         .filter(|_| !has_claim && !is_paused && pause_of(&queues.channels, &queues.queue_states, slot, cx).is_none())
 }
 
+/// See [`Limiter::is_crowded_out`]. Such a channel gets no reservation.
+pub(super) fn is_crowded_out(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut Context) -> bool {
+    limiter.has_shares()
+        && cx.has(Feature::BestItemFirst)
+        && limiter.is_crowded_out(&queues.counter_of(slot), &queues.demand_of(slot), cx)
+}
+
 /// Notes in a channel what a limit has denied to its next item.
 pub(super) fn note_denial(queues: &mut Queues, slot: Slot<Channel>, demand: &Demand, denied: Denied) -> BlockedBy {
     let (channel, Denied { bucket, amount, unit }) = (queues.channel_mut(slot), denied);
@@ -268,6 +275,9 @@ pub(super) fn join_wait_queue_at(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
+    if is_crowded_out(queues, slot, limiter, cx) {
+        return;
+    }
     limiter.wait_to_claim(waiter, &queues.counter_of(slot), &queues.demand_of(slot), cx);
     let join = |history: &mut LimitHistory| (history.waiter, history.is_unwanted) = (Some(waiter), false);
     queues.waiting_claims.change_limit_history(&mut queues.channels, slot, bucket, join);

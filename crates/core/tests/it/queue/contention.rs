@@ -475,3 +475,42 @@ fn more_queues_than_are_compared_all_get_their_turns() {
     let turns: Vec<_> = names.iter().map(|name| workers.starts.iter().filter(|start| *start == name).count()).collect();
     assert!(turns.iter().all(|turns| (7..=14).contains(turns)), "{turns:?}");
 }
+
+#[test]
+fn a_worker_with_another_order_hides_no_urgent_item_from_those_that_go_by_priority() {
+    let oldest = vec![worker("kind in [\"bulk\", \"urgent\"]", Order::Oldest); 8];
+    let ranked = ["low", "urgent"].map(|kind| worker(&format!("kind = {kind:?}"), Order::Priority));
+    let mut workers = Workers::new(limited_to(0), oldest.into_iter().chain(ranked));
+    for kind in ["bulk", "low"] {
+        workers.bench.try_enqueue(vec![item(&format!("pool=db kind={kind}"), kind); 20]);
+    }
+    workers.bench.enqueue(with(item("pool=db kind=urgent", "urgent"), |options| options.priority = Some(1)));
+    workers.bench.set_limit("db", 1);
+    for _ in 0..16 {
+        workers.receive();
+        let done = workers.running.remove(0);
+        workers.bench.ack(&done);
+    }
+    let others: Vec<_> = workers.starts.iter().filter(|kind| *kind != "bulk").take(2).collect();
+    assert_eq!(others, ["urgent", "low"], "{:?}", workers.starts);
+}
+
+#[test]
+fn a_worker_whose_query_keeps_changing_takes_turns_like_any_other() {
+    let mut bench = limited_to(0);
+    for kind in ["fixed", "moving"] {
+        bench.try_enqueue(vec![item(&format!("pool=db kind={kind} at=0"), kind); 30]);
+    }
+    let request = |kind: &str, at: u32| worker(&format!("kind = {kind:?} and at <= {at}"), Order::Oldest);
+    bench.wait(request("moving", 0));
+    bench.wait(request("fixed", 0));
+    bench.set_limit("db", 1);
+    let mut starts = Vec::new();
+    for step in 1..=20 {
+        let done = deliveries_of(bench.logged.take_resolved().remove(0).1).remove(0);
+        bench.wait(request(data(&done), if data(&done) == "moving" { step } else { 0 }));
+        bench.ack(&done);
+        starts.push(data(&done).to_owned());
+    }
+    assert!((9..=11).contains(&starts.iter().filter(|kind| *kind == "fixed").count()), "{starts:?}");
+}

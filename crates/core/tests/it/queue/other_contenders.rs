@@ -11,7 +11,7 @@ use willow_core::{
 use super::contention::{Workers, add_share_of, deliveries_of, limited_to, orders, worker};
 use crate::support::{
     check_replay_and_restore, kv,
-    queue::{Bench, config, data, item, of},
+    queue::{Bench, config, data, item, of, with},
 };
 
 /// Two queues, of which `q` has the items of `kind=own`, and `other` those of a borrower.
@@ -160,4 +160,53 @@ fn items_that_another_limit_blocks_keep_no_position_among_holds() {
     let served: Vec<_> = served.into_iter().flat_map(|(_, reply)| deliveries_of(reply)).collect();
     assert_eq!(served.iter().map(data).collect::<Vec<_>>(), ["small"]);
     check_replay_and_restore(&mut bench.logged, 1);
+}
+
+#[test]
+fn an_item_that_never_fits_beside_a_busy_share_holds_no_other_back() {
+    for is_owner_first in [true, false] {
+        let mut bench = limited_to(10);
+        add_share_of(&mut bench, "kind=own", 2);
+        let of_kind = |kind: &str| Dequeue {
+            query: worker(&format!("kind = {kind:?}"), Order::Priority).query,
+            ..worker_of("own", &Order::Priority)
+        };
+        let add = |bench: &mut Bench, kind: &str, weight| {
+            bench.enqueue(with(item(&format!("pool=db kind={kind}"), kind), |it| it.weight = Some(weight)))
+        };
+        let first = if is_owner_first { "own" } else { "long" };
+        add(&mut bench, first, 1);
+        assert_eq!(bench.take(of_kind(first)).len(), 1);
+        let mut workers = Workers::new(bench, ["big", "small", "own"].map(of_kind));
+        for (kind, weight) in [("big", 10), ("small", 1), ("own", 1)] {
+            add(&mut workers.bench, kind, weight);
+            workers.receive();
+        }
+        if !is_owner_first {
+            assert_eq!(workers.starts, ["own"], "the heavy item has a reservation");
+            workers.bench.logged.pass(11_000);
+            workers.receive();
+        }
+        assert!(workers.starts.contains(&"small".to_owned()), "{is_owner_first}: {:?}", workers.starts);
+        check_replay_and_restore(&mut workers.bench.logged, 1);
+    }
+}
+
+#[test]
+fn a_share_uses_up_no_turn_of_another_queue() {
+    let mut bench = with_owner_and_borrower(Limit::At(2), Some(1), 1);
+    bench.logged.call(CreateQueue { name: "third".into(), key_values: None, config: config() });
+    let queue = |kind: &str| if kind == "c" { Selector::Name("third".into()) } else { queue_of(kind) };
+    bench.logged.call(Enqueue { queue: queue("c"), items: vec![item("pool=db kind=c", "c"); 100] });
+    let request = |kind| Dequeue { queue: queue(kind), ..worker_of(kind, &Order::Priority) };
+    let running = ["own", "b"].into_iter().flat_map(|kind| bench.take(request(kind))).collect();
+    let mut workers = Workers::new(bench, ["own", "b", "c"].map(request));
+    workers.running = running;
+    for _ in 0..60 {
+        let done = workers.running.remove(0);
+        workers.bench.logged.call(queue::Ack { queue: queue(data(&done)), items: vec![of(&done)] });
+        workers.receive();
+    }
+    let count = |kind: &str| workers.starts.iter().filter(|start| *start == kind).count();
+    assert!(count("own") >= 30 && count("b").min(count("c")) >= 8, "{:?}", workers.starts);
 }
