@@ -64,7 +64,7 @@ require (
 	github.com/go-logr/logr v1.4.3
 	github.com/prometheus/client_golang v1.24.0
 	github.com/prometheus/client_model v0.6.2
-	github.com/willow-project/willow/clients/go v0.0.0-20270102162640-41d3716c0ba3
+	github.com/willow-project/willow/clients/go v0.0.0-20270103012641-464128bedf98
 	k8s.io/apimachinery v0.37.2
 )
 

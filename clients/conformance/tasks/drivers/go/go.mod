@@ -2,6 +2,6 @@ module github.com/willow-project/willow/clients/conformance/tasks/drivers/go
 
 go 1.26
 
-require github.com/willow-project/willow/clients/go v0.0.0-20270102162640-41d3716c0ba3
+require github.com/willow-project/willow/clients/go v0.0.0-20270103012641-464128bedf98
 
 replace github.com/willow-project/willow/clients/go => ../../../../go
