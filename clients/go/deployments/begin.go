@@ -45,6 +45,8 @@ func (r *rollouts) begin(
 		}
 		item, hasIt := r.items.Item(request)
 		if !isHeld(r.kind, object) {
+			// It may have been reverted or paused since a try that the API server has refused as outdated.
+			slot.isUnused = doubts == 0
 			if hasIt && ctx.Err() == nil {
 				err = r.adoptAs(ctx, object, item, slot.version)
 			}

@@ -68,6 +68,8 @@ type claim struct {
 	token willow.LeaseToken
 	// isInDoubt is set if the object was deleted before a read could show whether the start has taken effect.
 	isInDoubt bool
+	// isUnused is set if the object no longer waited before any start could take effect.
+	isUnused bool
 }
 
 // renew succeeds if a start may be sent now.

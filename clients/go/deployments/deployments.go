@@ -260,7 +260,7 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 
 // hasStarted reports whether a turn that has ended counts under rate limits. `begun` is the object as [rollouts.begin] has returned it.
 func (r *rollouts) hasStarted(ctx context.Context, begun *unstructured.Unstructured, slot *claim) bool {
-	if begun == nil || slot.sent.IsZero() {
+	if begun == nil || slot.sent.IsZero() || slot.isUnused {
 		// If it runs, an earlier turn has started it.
 		return slot.isInDoubt
 	}

@@ -13,6 +13,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/events"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -97,6 +98,24 @@ func TestAStartInDoubtCountsIfTheNextVersionWaits(t *testing.T) {
 	slot := &claim{began: time.Now()}
 	if object, _, err := r.begin(t.Context(), request, slot); err != nil || patches != 1 || !r.hasStarted(t.Context(), object, slot) {
 		t.Error("one turn starts two versions, or is refunded", err, patches)
+	}
+}
+
+func TestAStartThatARevertOvertakesDoesNotCount(t *testing.T) {
+	r := newRollouts(t, refused("2"))
+	r.objects = interceptor.NewClient(r.objects.(client.WithWatch), interceptor.Funcs{
+		Patch: func(ctx context.Context, objects client.WithWatch, _ client.Object, _ client.Patch, _ ...client.PatchOption) error {
+			reverted := r.get(t)
+			progress(true, "NewReplicaSetAvailable")(reverted)
+			if err := objects.Status().Update(ctx, reverted); err != nil {
+				t.Error(err)
+			}
+			return apierrors.NewConflict(schema.GroupResource{}, "web", errors.New("it has changed"))
+		},
+	})
+	slot := &claim{began: time.Now()}
+	if object, _, err := r.begin(t.Context(), request, slot); err != nil || slot.sent.IsZero() || r.hasStarted(t.Context(), object, slot) {
+		t.Error("it counts under rate limits", err, slot.sent)
 	}
 }
 
