@@ -44,6 +44,9 @@ func (r *rollouts) checkAhead(ctx context.Context, start *willow.ItemInfo, read 
 		return err
 	}
 	ahead, err := r.waitingAhead(ctx, start, read, full)
+	if err != nil {
+		return err
+	}
 	for began := time.Now(); len(ahead) > 0 && time.Since(began) < requestGap && ctx.Err() == nil; wait.For(ctx.Done(), lookEvery/4) {
 		var hasRequest bool
 		ahead = slices.DeleteFunc(ahead, func(item willow.ID) bool {
@@ -60,7 +63,7 @@ func (r *rollouts) checkAhead(ctx context.Context, start *willow.ItemInfo, read 
 			break
 		}
 	}
-	return err
+	return nil
 }
 
 // A ruleBucket is a bucket, and the rule that has it.
