@@ -82,7 +82,12 @@ impl Model {
     fn follow_retry(&mut self, number: usize, pending: &[Id]) -> Checked {
         let (now_ms, group) = (self.now_ms(), &mut self.groups[number]);
         (group.is_cancelled, group.is_stopped, group.has_ended) = (false, false, false);
-        for id in group.members.clone().into_iter().filter(|id| !pending.contains(id)) {
+        let ended: Vec<_> = group.members.iter().copied().filter(|id| !pending.contains(id)).collect();
+        for id in pending {
+            let known = self.known_mut(*id);
+            known.is_retried = known.is_cancelled;
+        }
+        for id in ended {
             let known = &self.known[&id];
             let is_done = matches!(known.result, Some((WorkResult::Done, _)));
             if let Some(finished) = self.read_finished(id) {

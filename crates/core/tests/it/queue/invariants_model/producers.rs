@@ -243,6 +243,7 @@ impl Model {
             next_attempt: 1,
             has_succeeded: before.as_ref().is_some_and(|known| known.has_succeeded),
             is_cancelled: false,
+            is_retried: false,
             result: None,
             is_gone: false,
             may_return: false,

@@ -144,6 +144,8 @@ pub(super) struct Known {
     pub(super) is_gone: bool,
     /// It may be a dead letter in the records, and a redrive has selected it.
     pub(super) may_return: bool,
+    /// Whether its group was retried while its worker was still stopping. It comes back when that has ended.
+    pub(super) is_retried: bool,
     /// The features that have had an effect on it.
     pub(super) effects: BTreeSet<Feature>,
 }

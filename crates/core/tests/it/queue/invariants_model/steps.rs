@@ -115,9 +115,14 @@ impl Model {
         idle.into_iter().try_for_each(|take| self.check_idle(take))
     }
 
-    /// Notes the dead letters that a redrive has brought back from the records.
+    /// Notes the members that have come back after a retry, and the dead letters that a redrive has brought back from the records.
     fn follow_returns(&mut self) {
         let now_ms = self.now_ms();
+        for item in self.seen.iter().filter(|item| item.state != ItemState::Cancelled) {
+            let Some(known) = self.known.get_mut(&item.id).filter(|known| known.is_retried) else { continue };
+            known.restart(now_ms);
+            (known.is_retried, known.is_cancelled) = (false, false);
+        }
         for item in &self.seen {
             let Some(known) = self.known.get_mut(&item.id).filter(|known| known.may_return) else { continue };
             known.is_gone = false;
