@@ -226,11 +226,6 @@ impl Cursors {
         self.rows.by_key(name).map(|cursor| cursor.last)
     }
 
-    /// When a cursor has last moved.
-    pub(crate) fn used(&self, name: &CursorName) -> Option<Revision> {
-        self.rows.by_key(name).map(|cursor| cursor.used)
-    }
-
     /// What the command would pick, without moving a cursor.
     pub(crate) fn peek(&self, command: &AdvanceCursor) -> Advanced {
         command.pick(self.last(&command.name)).map(|(picked, _)| picked).unwrap_or_default()

@@ -304,7 +304,7 @@ features! {
     CurrentJobs = 23,
     /// A space that is partitioned by `task` refuses failure handlers with another task.
     RoutedHandlers = 23,
-    /// Capacity goes to the best item, whichever waiting consumer wants it. Heavy items also get reservations across turns and shares.
+    /// Capacity goes to the item whose turn it is under each bucket, whatever its weight, and whichever waiting consumer wants it.
     BestItemFirst = 23,
 }
 

@@ -14,6 +14,13 @@ pub(crate) struct Work {
     done: u64,
 }
 
+/// See [`Work::start_own`].
+#[must_use]
+pub(crate) struct OuterBudget {
+    left: usize,
+    allowed: usize,
+}
+
 impl Work {
     /// Starts a part of the entry, which may read this many rows.
     pub(crate) fn allow(&mut self, rows: usize) {
@@ -41,6 +48,17 @@ impl Work {
     /// Adds reserved rows again.
     pub(crate) fn give_back(&mut self, aside: usize) {
         self.left += aside;
+    }
+
+    /// Starts a bounded part that may read this many rows, however few are left. They count when it ends.
+    pub(crate) fn start_own(&mut self, rows: usize) -> OuterBudget {
+        let left = self.left;
+        self.allow(rows);
+        OuterBudget { left, allowed: self.left }
+    }
+
+    pub(crate) fn end_own(&mut self, outer: OuterBudget) {
+        self.left = outer.left.saturating_sub(outer.allowed.saturating_sub(self.left));
     }
 
     /// Rows that may still be read.

@@ -11,6 +11,7 @@ pub(super) mod shares;
 pub(super) mod wait;
 pub(super) mod waiting_items;
 pub(super) mod watch;
+pub(super) mod whole_buckets;
 
 use willow_model::{Id, KeyValues};
 

@@ -36,7 +36,7 @@ pub(crate) use admission::claim::Denied;
 pub(crate) use admission::loans::BlockedWork;
 pub use admission::loans::{BucketUsage, GetLoans, GlobalBucket, LoanReport, SetLoans};
 pub(crate) use admission::preemption::NextItem;
-pub(crate) use admission::watch::PassedWatch;
+pub(crate) use admission::{watch::PassedWatch, whole_buckets::WholeBucket};
 pub use command::Command;
 pub use commands::check::{Check, CheckEntry, WindowBound};
 pub use commands::create_override::CreateOverride;

@@ -2,12 +2,14 @@
 
 pub(super) mod background_search;
 pub(super) mod batches;
+pub(super) mod blocked_lists;
 pub(super) mod blocked_sets;
 pub(super) mod channel_order;
 pub(super) mod consumer_groups;
 pub(super) mod consumers;
 pub(super) mod contention;
 pub(super) mod crash_suspects;
+pub(super) mod denials;
 pub(super) mod fair_cache;
 pub(super) mod fair_keys;
 pub(super) mod fair_search;
@@ -16,8 +18,9 @@ pub(super) mod heavy_items;
 pub(super) mod lapsed_claims;
 pub(super) mod limit_turns;
 pub(super) mod match_cache;
+pub(super) mod next_turn;
 pub(super) mod oversized_items;
-pub(super) mod overtaken;
+pub(super) mod overtaking;
 pub(super) mod owners;
 pub(super) mod pick_channel;
 pub(super) mod picker;

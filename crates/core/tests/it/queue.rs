@@ -17,6 +17,7 @@ pub(crate) mod in_steps;
 pub(crate) mod invariants_model;
 mod lapsed_reservations;
 mod lookups;
+mod many_costs;
 mod other_contenders;
 mod picks;
 pub(crate) mod random_model;

@@ -11,7 +11,7 @@
 
 use willow_model::{Id, KeyValues, limits::WEIGHT_UNIT};
 
-use super::{denial::DetailBudget, fairness::NEWCOMER, watch::PassedWatch};
+use super::{denial::DetailBudget, fairness::NEWCOMER};
 use crate::{
     Context, Feature, WaiterId,
     limiter::{
@@ -61,7 +61,11 @@ impl Limiter {
         let target = self.target_for(key_values, demand, cx.now_ms);
         let age = waiter.map_or(NEWCOMER, |(waiter, _)| waiter);
         if let Some(applied) = self.first_blocking(&target, age) {
-            let Some((_, slot)) = waiter else { return Err(self.denial_by(applied, &target, cx)) };
+            let Some((_, slot)) = waiter else {
+                // It has to wait for a full bucket anyway, and reserves nothing in the others meanwhile.
+                let full = cx.has(Feature::BestItemFirst).then(|| self.first_full(&target)).flatten();
+                return Err(self.denial_by(full.unwrap_or(applied), &target, cx));
+            };
             self.rejoin_lines(slot, key_values, demand, cx);
             let denied = self.denial_of_waiting(slot);
             self.serve_due(Vec::new(), cx);
@@ -84,25 +88,9 @@ impl Limiter {
         Ok(if cx.has(Feature::UnstartedWork) { windows } else { Box::default() })
     }
 
-    fn denial_by(&mut self, applied: AppliedLimit, target: &Target, cx: &mut Context) -> Denied {
+    pub(super) fn denial_by(&mut self, applied: AppliedLimit, target: &Target, cx: &mut Context) -> Denied {
         let (bucket, unit) = (self.watched_id(applied, target, cx), self.rule_set.shared_unit(applied.limit).cloned());
         Denied { bucket, amount: applied.requested, unit }
-    }
-
-    /// A bucket that would block a claim, and in which the increment that has passed it does not count.
-    pub(crate) fn denial_beside(
-        &mut self,
-        passed: &PassedWatch,
-        key_values: &KeyValues,
-        demand: &Demand,
-        cx: &mut Context,
-    ) -> Option<Denied> {
-        let target = self.target_for(key_values, demand, cx.now_ms);
-        cx.work.spend(target.limits.len());
-        let others =
-            target.limits.iter().filter(|applied| applied.bucket.is_none_or(|it| !passed.shared.contains(&it)));
-        let applied = others.copied().find(|applied| !self.allows(&target, *applied, NEWCOMER))?;
-        Some(self.denial_by(applied, &target, cx))
     }
 
     /// Whether it is this bucket that a waiting claim has no capacity in.
@@ -140,22 +128,6 @@ impl Limiter {
         if self.first_blocking(&target, NEWCOMER).is_some() {
             return Vec::new();
         }
-        self.watched_in(&target, cx)
-    }
-
-    /// The watched buckets in which a claim would count, whether or not it is blocked.
-    pub(crate) fn watched_for(
-        &self,
-        key_values: &KeyValues,
-        demand: &Demand,
-        cx: &mut Context,
-    ) -> Vec<(BucketId, u64)> {
-        let target = self.target_for(key_values, demand, cx.now_ms);
-        cx.work.spend(target.limits.len());
-        self.watched_in(&target, cx)
-    }
-
-    fn watched_in(&self, target: &Target, cx: &mut Context) -> Vec<(BucketId, u64)> {
         let watched = |(slot, amount)| {
             let line = self.buckets.get(slot).line.as_ref().filter(|_| self.is_watched(slot))?;
             Some((line.bucket_id?, amount))

@@ -309,7 +309,7 @@ impl Limiter {
     }
 
     /// What is used in the bucket with these values, which may not exist.
-    fn used_at(&self, limit: LimitRef, values: &[u8], now_ms: u64) -> u128 {
+    pub(super) fn used_at(&self, limit: LimitRef, values: &[u8], now_ms: u64) -> u128 {
         let counted = || self.buckets.find(limit, values).map_or(0, |bucket| self.buckets.get(bucket).used);
         self.begun(limit, values, now_ms).unwrap_or_else(counted)
     }
@@ -382,7 +382,7 @@ impl Limiter {
     }
 
     /// What is left of the share of a request under this limit.
-    fn rest_of_share(&self, target: &Target, limit: LimitRef) -> Option<u64> {
+    pub(super) fn rest_of_share(&self, target: &Target, limit: LimitRef) -> Option<u64> {
         let applied = self.share_of(target, limit)?;
         let LimitRef::Override(share) = applied.limit else { return None };
         let guarantee = self.rule_set.override_(share).guarantee?;

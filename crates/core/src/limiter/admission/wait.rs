@@ -217,7 +217,7 @@ impl Limiter {
     fn serve_line(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
         while let Some((id, slot)) = self.next_in_line(bucket, cx.now_ms) {
             self.spend_on_shares(bucket, cx);
-            if cx.work.is_spent() {
+            if cx.work.is_spent() || self.has_owner_to_try(bucket, cx) {
                 return self.serve_later(bucket, cx);
             }
             let waiter = self.waiter(slot);
@@ -253,7 +253,7 @@ impl Limiter {
         (has_capacity || !terms.could_fit(amount)).then_some((id, slot))
     }
 
-    /// Leaves a wait queue to a job, because the entry has no time left.
+    /// Leaves a wait queue to a job, because the entry has no time left, or the items of a share go first.
     pub(in crate::limiter) fn serve_later(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
         let row = self.line_row(bucket);
         if let Some(line) = self.lines.get_mut(row) {

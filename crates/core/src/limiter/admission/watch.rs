@@ -19,7 +19,7 @@ use crate::{
     Context, Feature, WaiterId,
     context::jobs::Job,
     limiter::{
-        BucketId, Demand, Limiter,
+        BucketId, Demand, Limiter, WholeBucket,
         state::{bucket::Bucket, rows::WatchedBucket},
     },
     table::Slot,
@@ -45,14 +45,12 @@ pub(in crate::limiter) enum WatchEvent {
 /// An increment has begun to wait for a bucket that the queue watches.
 #[derive(Debug)]
 pub(crate) struct PassedWatch {
-    pub(crate) bucket: BucketId,
-    /// The most that a claim ahead of the increment may need. Under a concurrency limit, a heavier one would keep capacity idle, and so
-    /// deadlock running items that take holds.
-    pub(crate) most: u64,
+    /// Under a concurrency limit, without the heavier claims for which a running item would have to end. That may need this very hold.
+    pub(crate) bucket: WholeBucket,
     /// The position just ahead of the increment.
     pub(crate) ahead: WaiterId,
     /// All buckets of the increment.
-    pub(super) shared: Vec<Slot<Bucket>>,
+    pub(crate) shared: Vec<WholeBucket>,
 }
 
 /// A bucket whose id the queue has been given.
@@ -99,8 +97,21 @@ impl Limiter {
 
     /// Whether this bucket has capacity for a claim of this weight; true for a bucket that is gone.
     pub(crate) fn has_capacity(&self, bucket: BucketId, weight: u64, now_ms: u64) -> bool {
-        let bucket = self.known_buckets.get(&bucket).and_then(|known| known.bucket);
-        bucket.is_none_or(|slot| weight <= self.capacity_for_newcomers(slot, now_ms))
+        self.known_bucket(bucket).is_none_or(|slot| weight <= self.capacity_for_newcomers(slot, now_ms))
+    }
+
+    pub(super) fn known_bucket(&self, id: BucketId) -> Option<Slot<Bucket>> {
+        self.known_buckets.get(&id)?.bucket
+    }
+
+    /// Whether the queue is about to hear that a share of this bucket has capacity. Its items go before the others in the wait queue.
+    pub(super) fn has_owner_to_try(&self, bucket: Slot<Bucket>, cx: &Context) -> bool {
+        let has_item_that_fits = |share: Slot<Bucket>| {
+            let id = self.buckets.get(share).line.as_ref().and_then(|line| line.bucket_id);
+            let lightest = id.and_then(|id| self.watched_weight_above(id, 0));
+            lightest.is_some_and(|weight| weight <= self.capacity_for_newcomers(share, cx.now_ms))
+        };
+        cx.has(Feature::BestItemFirst) && self.share_buckets(self.buckets.get(bucket)).any(has_item_that_fits)
     }
 
     /// The smallest weight that the queue waits for, and that is larger than `headroom`.
@@ -138,15 +149,21 @@ impl Limiter {
         }
         let target =
             self.target_for(&increment.key_values, &Demand::new(increment.amount, &increment.costs), cx.now_ms);
-        for (slot, amount) in self.competing_in(target.limits.iter(), cx) {
-            let of = self.buckets.get(slot);
-            let Some(bucket) = of.line.as_ref().and_then(|line| line.bucket_id).filter(|_| self.is_watched(slot))
-            else {
-                continue;
-            };
-            let most = if self.rule_set.terms(of.limit).limit.per_ms().is_some() { u64::MAX } else { amount };
-            let shared = target.limits.iter().filter_map(|applied| applied.bucket).collect();
-            self.passed_watches.push(PassedWatch { bucket, most, ahead: cx.new_waiter_without_caller(), shared });
+        let (mut shared, mut watched) = (Vec::new(), Vec::new());
+        for applied in self.enforced(&target) {
+            let bucket = self.whole_bucket_of(&target, applied, cx);
+            let terms = self.rule_set.terms(applied.limit);
+            let running = applied.bucket.map_or(0, |slot| self.buckets.get(slot).used_by_items);
+            let most = terms.headroom(running.into()).max(applied.requested);
+            let bucket = if terms.limit.per_ms().is_some() { bucket } else { bucket.with_at_most(most) };
+            if bucket.parts.iter().any(|(part, _)| self.known_bucket(*part).is_some_and(|slot| self.is_watched(slot))) {
+                watched.push(bucket.clone());
+            }
+            shared.push(bucket);
+        }
+        for bucket in watched {
+            let ahead = cx.new_waiter_without_caller();
+            self.passed_watches.push(PassedWatch { bucket, ahead, shared: shared.clone() });
         }
     }
 
@@ -352,7 +369,7 @@ impl Limiter {
 
     /// After a restore: lets a watched bucket show its long values, even if it counts nothing.
     pub(crate) fn note_watcher(&mut self, bucket: BucketId, key_values: &KeyValues) {
-        if let Some(slot) = self.known_buckets.get(&bucket).and_then(|known| known.bucket) {
+        if let Some(slot) = self.known_bucket(bucket) {
             self.buckets.note_long_values(slot, key_values);
         }
     }

@@ -36,6 +36,8 @@ impl LimitRef {
 pub(in crate::limiter) struct Bucket {
     /// The sum of its counters, in the unit of its rule. It is wider than a counter, so that it cannot overflow.
     pub(in crate::limiter) used: u128,
+    /// The part of it that items in flight use.
+    pub(in crate::limiter) used_by_items: u64,
     /// The sum of their weights. It is 0 only if there is no counter.
     weight: u128,
     pub(in crate::limiter) limit: LimitRef,
@@ -137,7 +139,7 @@ impl Buckets {
     /// Creates a bucket, which must not exist yet.
     pub(in crate::limiter) fn create(&mut self, limit: LimitRef, values: &[u8]) -> Slot<Bucket> {
         debug_assert!(self.find(limit, values).is_none(), "a bucket is made once");
-        let bucket = Some(Bucket { used: 0, weight: 0, limit, values: values.into(), line: None });
+        let bucket = Some(Bucket { used: 0, used_by_items: 0, weight: 0, limit, values: values.into(), line: None });
         let slot = match self.free.pop() {
             Some(slot) => {
                 self.slots[slot.index()] = bucket;
@@ -164,9 +166,10 @@ impl Buckets {
         self.long_values.get(&slot)
     }
 
-    pub(in crate::limiter) fn add(&mut self, slot: Slot<Bucket>, demand: &Demand, unit: Option<&str>) {
+    pub(in crate::limiter) fn add(&mut self, slot: Slot<Bucket>, demand: &Demand, unit: Option<&str>, is_item: bool) {
         let (bucket, amount) = (self.get_mut(slot), demand.of(unit));
         bucket.weight += u128::from(demand.weight);
+        bucket.used_by_items = bucket.used_by_items.wrapping_add(if is_item { amount } else { 0 });
         let first = bucket.used == 0 && amount > 0;
         bucket.used += u128::from(amount);
         if first {
@@ -176,9 +179,16 @@ impl Buckets {
     }
 
     /// Subtracts an amount that was added before. The caller then calls [`Buckets::drop_if_unused`].
-    pub(in crate::limiter) fn subtract(&mut self, slot: Slot<Bucket>, demand: &Demand, unit: Option<&str>) {
+    pub(in crate::limiter) fn subtract(
+        &mut self,
+        slot: Slot<Bucket>,
+        demand: &Demand,
+        unit: Option<&str>,
+        is_item: bool,
+    ) {
         let (bucket, amount) = (self.get_mut(slot), demand.of(unit));
         bucket.weight = bucket.weight.saturating_sub(demand.weight.into());
+        bucket.used_by_items = bucket.used_by_items.wrapping_sub(if is_item { amount } else { 0 });
         debug_assert!(bucket.used >= u128::from(amount), "more is taken off a bucket than was added");
         let before = bucket.used;
         bucket.used = before.saturating_sub(u128::from(amount));

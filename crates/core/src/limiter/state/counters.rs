@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use willow_model::Revision;
+use willow_model::{Revision, reserved};
 use willow_query::{Index, Options};
 
 use super::{
@@ -94,6 +94,12 @@ impl Counter {
     }
 }
 
+impl Counter {
+    fn is_of_items(&self) -> bool {
+        self.key_values.get_encoded(reserved::QUEUE_NAME).is_some()
+    }
+}
+
 impl Limiter {
     pub(in crate::limiter) fn counter_view(&self, slot: Slot<Counter>) -> CounterView {
         let counter = self.counters.row(slot);
@@ -117,8 +123,9 @@ impl Limiter {
         *weight = weight.saturating_add(demand.weight);
         costs.add(&demand.costs);
         counter.revision = revision;
+        let is_item = counter.is_of_items();
         for bucket in self.counters.buckets_of(slot) {
-            self.buckets.add(*bucket, &demand, self.rule_set.unit(self.buckets.get(*bucket).limit));
+            self.buckets.add(*bucket, &demand, self.rule_set.unit(self.buckets.get(*bucket).limit), is_item);
         }
         self.serve_again_if_share_is_used(slot);
         self.notify_owners(&target.limits, cx);
@@ -184,7 +191,7 @@ impl Limiter {
         }
         costs.subtract(&demand.costs);
         counter.revision = cx.next_revision();
-        let is_gone = counter.free == 0 && counter.held == 0;
+        let (is_gone, is_item) = (counter.free == 0 && counter.held == 0, counter.is_of_items());
         let buckets = if is_gone {
             self.counters.rows.remove(slot);
             self.counters.index.remove(slot.doc());
@@ -194,7 +201,8 @@ impl Limiter {
         };
         // A counter may fall under hundreds of limits.
         cx.work.spend(buckets.len());
-        let with_line = buckets.into_iter().filter(|bucket| self.subtract_from_bucket(*bucket, &demand)).collect();
+        let with_line =
+            buckets.into_iter().filter(|bucket| self.subtract_from_bucket(*bucket, &demand, is_item)).collect();
         if !is_gone {
             self.update_buckets_if_rules_change(slot);
         }
@@ -202,8 +210,8 @@ impl Limiter {
     }
 
     /// Subtracts from one bucket; true if it has a wait queue. Without a wait queue, an empty bucket is dropped.
-    fn subtract_from_bucket(&mut self, bucket: Slot<Bucket>, demand: &Demand) -> bool {
-        self.buckets.subtract(bucket, demand, self.rule_set.unit(self.buckets.get(bucket).limit));
+    fn subtract_from_bucket(&mut self, bucket: Slot<Bucket>, demand: &Demand, is_item: bool) -> bool {
+        self.buckets.subtract(bucket, demand, self.rule_set.unit(self.buckets.get(bucket).limit), is_item);
         self.notify_shares(bucket);
         let has_line = self.buckets.has_line(bucket);
         if !has_line {
@@ -215,7 +223,7 @@ impl Limiter {
     /// Moves a counter into the buckets where it belongs now, while a limit is created or deleted.
     pub(in crate::limiter) fn update_buckets_of(&mut self, slot: Slot<Counter>) {
         let counter = self.counters.row(slot);
-        let (key_values, demand) = (counter.key_values.clone(), counter.total());
+        let (key_values, demand, is_item) = (counter.key_values.clone(), counter.total(), counter.is_of_items());
         let limits = self.rule_set.limits_of(&key_values, CounterVersion { slot, revision: counter.revision });
         let old = self.counters.buckets_of(slot).to_vec();
         let before: Vec<LimitRef> = old.iter().map(|bucket| self.buckets.get(*bucket).limit).collect();
@@ -232,13 +240,13 @@ impl Limiter {
             values_of(self.rule_set.pattern(*limit), &pairs, &mut values);
             let bucket = self.buckets.find_or_create(*limit, &values);
             self.buckets.note_long_values(bucket, &key_values);
-            self.buckets.add(bucket, &demand, self.rule_set.unit(*limit));
+            self.buckets.add(bucket, &demand, self.rule_set.unit(*limit), is_item);
             bucket
         };
         let buckets: Vec<_> = limits.iter().map(find_or_create).collect();
         for (bucket, limit) in old.iter().zip(&before) {
             if limits.binary_search_by_key(limit, |(limit, _)| *limit).is_err()
-                && self.subtract_from_bucket(*bucket, &demand)
+                && self.subtract_from_bucket(*bucket, &demand, is_item)
             {
                 self.mark_due(*bucket);
             }
@@ -282,7 +290,7 @@ impl Limiter {
         let slots: Vec<_> = self.counters.rows.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
             let counter = self.counters.row(slot);
-            let (id, demand) = (counter.id, counter.total());
+            let (id, demand, is_item) = (counter.id, counter.total(), counter.is_of_items());
             let version = CounterVersion { slot, revision: counter.revision };
             let key_values = counter.key_values.clone();
             let buckets = self.find_or_create_buckets(&self.target_of_new_counter(id, key_values.clone(), version));
@@ -293,7 +301,7 @@ impl Limiter {
             }
             self.counters.index.insert(slot.doc(), id, &key_values, &[]);
             for bucket in &buckets {
-                self.buckets.add(*bucket, &demand, self.rule_set.unit(self.buckets.get(*bucket).limit));
+                self.buckets.add(*bucket, &demand, self.rule_set.unit(self.buckets.get(*bucket).limit), is_item);
             }
             self.counters.set_buckets_of(slot, buckets);
         }

@@ -19,7 +19,7 @@ use crate::{
             consumers::{link_consumer, remove_consumer, return_later},
             lapsed_claims::keep_wanted_claims,
             serve::{serve_consumers, serve_returned},
-            take_items::{Scope, TakeRequest, Taken, take_items},
+            take_items::{TakeRequest, Taken, take_items},
         },
         state::rows::{Consumer, LostDeliveries, QueueRow},
         validate,
@@ -68,8 +68,7 @@ impl Dequeue {
         // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
         if !is_searching(queues.queue_row(queue), queues.state(queue)) || is_searched_for_equals(queues) != Some(false)
         {
-            let request = TakeRequest { dequeue: &self, seed, scope: Scope::All, scan: None };
-            taken = take_items(queues, queue, request, limiter, cx);
+            taken = take_items(queues, queue, TakeRequest::of_newcomer(&self, seed), limiter, cx);
         }
         // If that search is complete, there is nothing. Otherwise the others would have got it.
         let is_done = taken.is_done || is_searched_for_equals(queues) == Some(true);
@@ -183,8 +182,7 @@ pub(super) fn take_next(
     {
         return Vec::new();
     }
-    let request = TakeRequest { dequeue, seed: mix(cx.entropy, 0), scope: Scope::All, scan: None };
-    take_items(queues, queue, request, limiter, cx).items
+    take_items(queues, queue, TakeRequest::of_newcomer(dequeue, mix(cx.entropy, 0)), limiter, cx).items
 }
 
 pub(in crate::queue) fn check(dequeue: &Dequeue, version: LogVersion) -> Result<(), Error> {

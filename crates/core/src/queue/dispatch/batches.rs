@@ -13,7 +13,7 @@ use willow_query::{Filter, Op};
 use super::{
     background_search::search_in_background,
     consumers::{link_consumer, remove_consumer, return_batch},
-    take_items::{DEQUEUE_BYTES, Scope, TakeRequest, Taken, delivery_view, take_items},
+    take_items::{DEQUEUE_BYTES, TakeRequest, Taken, delivery_view, take_items},
 };
 use crate::{
     Context, WaiterId,
@@ -67,7 +67,7 @@ pub(in crate::queue) fn give_items(
         if consumer.dequeue.max_items == 0 || consumer.batch_bytes >= DEQUEUE_BYTES {
             return reply_with_batch(queues, consumer, cx);
         }
-        let request = TakeRequest { dequeue: &consumer.dequeue, seed: consumer.entropy, scope: Scope::All, scan: None };
+        let request = TakeRequest::of_newcomer(&consumer.dequeue, consumer.entropy);
         taken = if cx.work.is_spent() {
             Taken::default()
         } else {

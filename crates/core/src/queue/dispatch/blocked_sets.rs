@@ -39,6 +39,8 @@ pub(in crate::queue) struct BlockedSets {
     open: Table<OpenSet>,
     /// Derived: queues that have a closed set, by the bucket and the weight that the Limiter watches for them.
     watchers: BTreeMap<(Id, u64), BTreeSet<Slot<QueueRow>>>,
+    /// Derived: all sets that a limit blocks, open or closed, by bucket, queue and weight.
+    by_bucket: BTreeSet<(Id, Slot<QueueRow>, u64)>,
     /// Sets that have just been opened. Empty between applies.
     newly_open: VecDeque<(Slot<QueueRow>, BlockedBy)>,
     /// How often a channel was tried and blocked. Nodes agree only on the difference within an entry.
@@ -52,6 +54,23 @@ impl BlockedSets {
 
     pub(super) fn denials(&self) -> u64 {
         self.denials
+    }
+
+    /// Whether no limit blocks any channel.
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_bucket.is_empty()
+    }
+
+    /// A channel has entered a pool.
+    pub(in crate::queue) fn note_member(&mut self, queue: Slot<QueueRow>, blocked_by: Option<BlockedBy>) {
+        if let Some(BlockedBy::Limit { bucket, weight }) = blocked_by {
+            self.by_bucket.insert((bucket, queue, weight));
+        }
+    }
+
+    /// The first queue from `from` on that has a set under this bucket.
+    pub(super) fn next_queue(&self, bucket: Id, from: Slot<QueueRow>) -> Option<Slot<QueueRow>> {
+        self.by_bucket.range((bucket, from, 0)..).next().filter(|(of, ..)| *of == bucket).map(|(_, queue, _)| *queue)
     }
 
     /// Watches the limit that blocks a closed set.
@@ -138,6 +157,9 @@ impl BlockedSets {
         blocked_by: BlockedBy,
         limiter: &mut Limiter,
     ) {
+        if let BlockedBy::Limit { bucket, weight } = blocked_by {
+            self.by_bucket.remove(&(bucket, queue, weight));
+        }
         if state.pools.is_closed(blocked_by) {
             self.unwatch(queue, blocked_by, limiter);
         } else {

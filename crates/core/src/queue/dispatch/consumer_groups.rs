@@ -41,6 +41,7 @@ pub(in crate::queue) struct Group {
     /// Consumers that do not want to wait. They get an answer as soon as the search for them is complete.
     without_wait: BTreeSet<WaiterId>,
     key: Vec<u8>,
+    seat: u64,
     /// Every channel that matches has one of these. If there are none, the group is compared with every channel.
     terms: Vec<Term>,
 }
@@ -53,6 +54,7 @@ type ByAge = BTreeSet<(WaiterId, u64)>;
 pub(in crate::queue) struct Groups {
     groups: BTreeMap<u64, Group>,
     by_key: BTreeMap<Vec<u8>, u64>,
+    by_seat: BTreeSet<(u64, u64)>,
     all: ByAge,
     by_term: BTreeMap<Term, ByAge>,
     without_term: ByAge,
@@ -125,7 +127,9 @@ impl Groups {
             let (waiters, without_wait) = (BTreeSet::new(), BTreeSet::new());
             self.next += 1;
             self.by_key.insert(key.clone(), self.next);
-            self.groups.insert(self.next, Group { compiled, tolerations, waiters, without_wait, key, terms });
+            let seat = seat(&key);
+            self.by_seat.insert((seat, self.next));
+            self.groups.insert(self.next, Group { compiled, tolerations, waiters, without_wait, key, seat, terms });
             self.next
         });
         self.waiting += 1;
@@ -154,6 +158,7 @@ impl Groups {
         });
         if let Some(group) = self.groups.get(&number).filter(|group| group.waiters.is_empty()) {
             self.by_key.remove(&group.key);
+            self.by_seat.remove(&(group.seat, number));
             self.groups.remove(&number);
         }
     }
@@ -258,6 +263,17 @@ impl Groups {
         self.all.range((from, 0)..).next().map(|(waiter, _)| *waiter)
     }
 
+    /// The first [`seat`] from `from` on, and the oldest consumer of its group.
+    pub(super) fn next_seat(&self, from: u64) -> Option<(u64, WaiterId)> {
+        let (seat, number) = self.by_seat.range((from, 0)..).next()?;
+        Some((*seat, *self.groups.get(number)?.waiters.first()?))
+    }
+
+    /// The [`seat`] of the group whose oldest consumer this is.
+    pub(super) fn seat_of(&self, oldest: WaiterId) -> Option<u64> {
+        Some(self.groups.get(&self.group_of(oldest)?)?.seat)
+    }
+
     /// The oldest consumer that wants the same as this dequeue.
     pub(in crate::queue) fn first_like(&self, dequeue: &Dequeue) -> Option<WaiterId> {
         self.all_like(dequeue).next()
@@ -295,6 +311,11 @@ impl Group {
 /// Equal for all dequeues that want the same.
 pub(in crate::queue) fn key(dequeue: &Dequeue) -> Vec<u8> {
     key_in(Layout::Growing, dequeue)
+}
+
+/// Where the group with this [`key`] stands among the [sides](super::sides) of its queue. It is never 0.
+pub(super) fn seat(key: &[u8]) -> u64 {
+    blake3::hash(key).as_bytes().first_chunk().map_or(0, |start| u64::from_be_bytes(*start)) | 1
 }
 
 /// [`key`] in this layout. The name of a cursor is stored, so it uses the layout of the log.

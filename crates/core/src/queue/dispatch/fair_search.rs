@@ -120,7 +120,8 @@ pub(super) fn next_turn(
         let gaps = cache.and_then(|cache| cache.gaps(&wanted));
         Some(PoolTurns::new(pool, order.pools.get(&pool)?, gaps, start))
     };
-    let mut pools: Vec<PoolTurns<'_>> = state.pools.searched(!tolerations.is_empty()).filter_map(turns).collect();
+    let mut pools: Vec<PoolTurns<'_>> =
+        state.pools.searched_in(picker.parts(), !tolerations.is_empty()).filter_map(turns).collect();
     let matches = |pool: PoolKey, slot: Slot<Channel>| {
         let is_tolerated = |channel: &Channel| tolerates(tolerations, channel.taints());
         (!pool.tainted || queues.channels.get(slot).is_some_and(is_tolerated))

@@ -11,7 +11,7 @@ use super::{
     blocked_sets::open_blocked_set,
     consumer_groups::Taker,
     picker::{Picker, wants},
-    takers::find_taker,
+    sides::find_taker,
     waiting_claims::is_crowded_out,
 };
 use crate::{
@@ -53,7 +53,7 @@ fn has_worker(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut 
 /// Cancels a claim, and opens the sets of the heavy channels that its bucket blocks. Otherwise, the worker's next channel would get a
 /// reservation. Those for which a worker is left are tried, and close again.
 fn lapse(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
-    queues.waiting_claims.give_up(&mut queues.channels, slot, true);
+    queues.waiting_claims.give_up(&mut queues.channels, slot, true, cx);
     let Some(BlockedBy::Limit { bucket, .. }) = queues.channel_row(slot).blocked_by else { return };
     queues.unblock_channel(slot, limiter);
     let heavy = queues.blocked_sets.closed_by(bucket, 2).take(cx.work.left() / ROW_CHANGED);

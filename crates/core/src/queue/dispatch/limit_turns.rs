@@ -56,26 +56,15 @@ pub(super) fn cursor_names(
     }
 }
 
-/// The cursor of a [side](super::sides) under a bucket. If its order has no turns, only the time of its last move matters.
-pub(super) fn cursor_of_side(
+/// How the cursor of a bucket moves if the next item of a channel starts. `None` if the order has no turns.
+pub(super) fn cursor_after(
     queues: &Queues,
-    (queue, dequeue): (Slot<QueueRow>, &Dequeue),
+    slot: Slot<Channel>,
     bucket: Id,
-    cx: &Context,
-) -> CursorName {
-    let own = cursor_names(&queues.queues, queue, dequeue, cx).into_iter().next().unwrap_or_else(|| {
-        let wanted = if dequeue.is_ranked() { Vec::new() } else { consumer_groups::key(dequeue) };
-        turns_marker(queues.queue_row(queue)).for_conditions(&blake3::hash(&wanted).as_bytes()[..16])
-    });
-    own.for_conditions(bucket.as_bytes())
-}
-
-/// A channel has got capacity in a bucket, or a reservation. Others are next.
-pub(super) fn take_turn(queues: &mut Queues, slot: Slot<Channel>, bucket: Id, picker: &Picker<'_>, cx: &mut Context) {
-    let stop = picker.stop_from(stop_under_limit(&queues.cursors, picker, bucket), queues.channel_row(slot));
-    let side = || cursor_of_side(queues, (picker.queue, picker.dequeue), bucket, cx);
-    let name = picker.cursor_of_limit(bucket).unwrap_or_else(side);
-    queues.cursors.advance(name, stop, cx);
+    picker: &Picker<'_>,
+) -> Option<(CursorName, Stop)> {
+    let name = picker.cursor_of_limit(bucket)?;
+    Some((name, picker.stop_from(stop_under_limit(&queues.cursors, picker, bucket), queues.channel_row(slot))))
 }
 
 /// Where the turns under this bucket stand. `None` if they have not begun, or if the order has none.
@@ -106,15 +95,6 @@ pub(super) fn takes_turns(queues: &Queues, queue: Slot<QueueRow>, blocked_by: Bl
     is_contested(queues.state(queue), bucket) && queues.cursors.last(&turns_marker(queues.queue_row(queue))).is_some()
 }
 
-/// Whether the channel that this bucket is about to block has the next turn there: no other one was tried since it has had capacity.
-pub(super) fn is_next_in_turn(queues: &Queues, bucket: Id, picker: &Picker<'_>, cx: &Context) -> bool {
-    let state = queues.state(picker.queue);
-    let is_closed = |(key, _): (PoolKey, &Pool)| key.blocked_by.is_some_and(|by| state.pools.is_closed(by));
-    picker.own_cursor.is_some()
-        && cx.has(Feature::BestItemFirst)
-        && !pools_of_limit(state, bucket).take(WEIGHTS).any(is_closed)
-}
-
 /// This bucket is about to block a channel that needs `amount` of it.
 pub(super) fn note_blocked(queues: &mut Queues, bucket: Id, amount: u64, picker: &Picker<'_>, cx: &mut Context) {
     let Some(name) = picker.cursor_of_limit(bucket) else { return };
@@ -123,13 +103,18 @@ pub(super) fn note_blocked(queues: &mut Queues, bucket: Id, amount: u64, picker:
         if queues.cursors.last(&marker).is_none() {
             queues.cursors.advance(marker, Stop::at(bucket), cx);
         }
-    } else if let Some(stop) = picker.cursor.filter(|_| amount > 1) {
+    } else if let Some(stop) = picker.cursor.filter(|_| amount > 1 && !has_waited(queues, bucket, picker, cx)) {
         // Its turn has come, but the cursor of the bucket has not followed the deliveries while nothing waited.
         queues.cursors.advance(name, stop, cx);
     }
 }
 
-/// The next item of this channel was claimed. It has had its turn in these buckets, and in the one that it has waited for.
+fn has_waited(queues: &Queues, bucket: Id, picker: &Picker<'_>, cx: &Context) -> bool {
+    let first = queues.waiting_claims.released(bucket, picker.queue).next();
+    cx.has(Feature::BestItemFirst) && first.is_some_and(|(queue, _)| queue == picker.queue)
+}
+
+/// Before [`Feature::BestItemFirst`]: the next item of this channel was claimed. It has had its turn in these buckets, and in the one that it has waited for.
 pub(super) fn note_turn(
     queues: &mut Queues,
     slot: Slot<Channel>,
@@ -137,7 +122,7 @@ pub(super) fn note_turn(
     picker: &Picker<'_>,
     cx: &mut Context,
 ) {
-    if picker.own_cursor.is_none() && !cx.has(Feature::BestItemFirst) {
+    if picker.own_cursor.is_none() {
         return;
     }
     let channel = queues.channel_row(slot);
@@ -145,17 +130,17 @@ pub(super) fn note_turn(
         Some(BlockedBy::Limit { bucket, .. }) => Some(bucket),
         _ => channel.limit_history.as_ref().map(|history| history.bucket),
     };
-    let has_rivals = |bucket: &Id| {
-        queues.heavy_channels.has_any(*bucket)
-            || picker.own_cursor.is_some() && is_contested(queues.state(picker.queue), *bucket)
-    };
+    let has_rivals =
+        |bucket: &Id| queues.heavy_channels.has_any(*bucket) || is_contested(queues.state(picker.queue), *bucket);
     buckets.extend(awaited.filter(|bucket| !buckets.contains(bucket) && has_rivals(bucket)));
     for bucket in buckets {
-        take_turn(queues, slot, bucket, picker, cx);
+        if let Some((name, stop)) = cursor_after(queues, slot, bucket, picker) {
+            queues.cursors.advance(name, stop, cx);
+        }
     }
 }
 
-/// The picked channel has waited for a bucket. Returns another one that has, too, and whose turn under this bucket comes first.
+/// Before [`Feature::BestItemFirst`]: the picked channel has waited for a bucket. Returns another one that has, too, and whose turn comes first.
 pub(super) fn rival_before(
     queues: &Queues,
     slot: Slot<Channel>,
@@ -167,9 +152,6 @@ pub(super) fn rival_before(
         return None;
     }
     let stop = stop_under_limit(&queues.cursors, picker, bucket);
-    // New channels have been idle for ever, and would hide the others.
-    let orders = [ChannelOrder::LongestIdle, ChannelOrder::Oldest];
-    let orders = &orders[..if cx.has(Feature::BestItemFirst) { 2 } else { 1 }];
     let mut may_take = |other: &Slot<Channel>| {
         cx.work.spend(picker.row_cost);
         may_take(&queues.channels, queues.state(picker.queue), picker, *other)
@@ -181,12 +163,7 @@ pub(super) fn rival_before(
         match sorted_by_turn(queues.state(picker.queue), picker).and_then(|pools| pools.get(&key)) {
             Some(sorted) => in_turn(sorted, stop).take(RIVALS).find(&mut may_take),
             // In a round robin, the channel that was served longest ago is next.
-            None => {
-                let first = |order: &ChannelOrder| {
-                    pool.in_order(*order).iter().map(|rank| rank.2).take(RIVALS).find(&mut may_take)
-                };
-                orders.iter().filter_map(first).min_by_key(|other| turn_after(&queues.channels, picker, stop, *other))
-            }
+            None => pool.in_order(ChannelOrder::LongestIdle).iter().map(|rank| rank.2).take(RIVALS).find(&mut may_take),
         }
     });
     firsts
@@ -231,28 +208,6 @@ pub(super) fn next_of_each_weight(
     let heavy = pool_key(bucket, 2, false)..=pool_key(bucket, u64::MAX, true);
     let pools = sorted_by_turn(state, picker).into_iter().flat_map(|pools| pools.range(heavy.clone()).rev());
     pools.take(WEIGHTS).filter_map(|(_, sorted)| in_turn(sorted, stop).next()).collect()
-}
-
-/// For each of the largest weights above `amount` that the bucket blocks: the next channel in the picker's order that `is_wanted`.
-pub(super) fn next_blocked(
-    state: &QueueState,
-    picker: &Picker<'_>,
-    (bucket, amount): (Id, u64),
-    stop: Option<Stop>,
-    mut is_wanted: impl FnMut(Slot<Channel>) -> bool,
-) -> Vec<Slot<Channel>> {
-    let order = picker.pool_order().unwrap_or(ChannelOrder::LongestIdle);
-    let next = |(key, pool): (PoolKey, &Pool)| match sorted_by_turn(state, picker).and_then(|pools| pools.get(&key)) {
-        Some(sorted) => in_turn(sorted, stop).take(RIVALS).find(|channel| is_wanted(*channel)),
-        None => pool.in_order(order).iter().map(|rank| rank.2).take(RIVALS).find(|channel| is_wanted(*channel)),
-    };
-    state
-        .pools
-        .heavier(bucket, amount)
-        .filter(|(_, pool)| !pool.channels.is_empty())
-        .take(WEIGHTS)
-        .filter_map(next)
-        .collect()
 }
 
 impl<'a> Picker<'a> {

@@ -65,7 +65,7 @@ pub(super) fn pick_channel(queues: &mut Queues, picker: &mut Picker<'_>, cx: &mu
     if let Some(pick) = look_quickly(queues, picker, most.min(TRIED_FIRST), cx) {
         return pick;
     }
-    let available = queues.state(picker.queue).pools.searched_len(picker.has_tolerations());
+    let available = picker.pooled(queues.state(picker.queue));
     let few = queues.state(picker.queue).index.exact_candidate_count(&picker.compiled).filter(|few| *few < available);
     if let Some(pick) = look_quickly(queues, picker, few.unwrap_or(most).min(most / 2), cx) {
         return pick;
@@ -117,7 +117,7 @@ fn look_quickly(queues: &mut Queues, picker: &mut Picker<'_>, most: usize, cx: &
     if let Order::Fair(fair) = &picker.dequeue.order {
         return next_turn(queues, picker, &fair.key, most, cx);
     }
-    let available = queues.state(picker.queue).pools.searched_len(picker.has_tolerations());
+    let available = picker.pooled(queues.state(picker.queue));
     if available == 0 {
         return Some(Pick::Nothing);
     }
@@ -142,7 +142,8 @@ fn draw(
     picker: &mut Picker<'_>,
     most: usize,
 ) -> (Option<Slot<Channel>>, usize) {
-    let pools = state.pools.searched(picker.has_tolerations());
+    let list = picker.list.clone();
+    let pools = state.pools.searched_in(list.as_ref().map(|bucket| &*bucket.parts), picker.has_tolerations());
     let members: Vec<&RoaringBitmap> = pools.map(|(_, pool)| &pool.channels).collect();
     let all: u64 = members.iter().map(|members| members.len()).sum();
     let rows = members.iter().filter_map(|members| members.max()).max().map_or(0, |last| u64::from(last) + 1);
@@ -221,7 +222,7 @@ fn scan_channels(
     let mut scan = picker.scan.take().unwrap_or_default();
     let before = scan.next;
     loop {
-        let pools = || state.pools.searched(picker.has_tolerations()).map(|(_, pool)| &pool.channels);
+        let pools = || picker.pools(state).map(|(_, pool)| &pool.channels);
         let Some(first) = pools().filter_map(|members| members.range(scan.next.doc()..).next()).min() else {
             break;
         };
@@ -252,8 +253,30 @@ fn best_of(
     picker: &Picker<'_>,
     mut channels: Vec<Slot<Channel>>,
 ) -> Vec<(Place, Slot<Channel>)> {
-    let most = picker.dequeue.max_items as usize;
     channels.retain(|channel| may_take(channel_table, state, picker, *channel));
+    in_order(channel_table, state, picker, channels, picker.dequeue.max_items as usize)
+}
+
+/// The first of these channels in the consumer's order.
+pub(super) fn first_of(
+    queues: &Queues,
+    picker: &Picker<'_>,
+    mut channels: Vec<Slot<Channel>>,
+) -> Option<Slot<Channel>> {
+    channels.dedup();
+    if channels.len() < 2 {
+        return channels.pop();
+    }
+    in_order(&queues.channels, queues.state(picker.queue), picker, channels, 1).first().map(|(_, channel)| *channel)
+}
+
+fn in_order(
+    channel_table: &Table<Channel>,
+    state: &QueueState,
+    picker: &Picker<'_>,
+    channels: Vec<Slot<Channel>>,
+    most: usize,
+) -> Vec<(Place, Slot<Channel>)> {
     if let Order::By(_) = &picker.dequeue.order {
         let best = by_keys(state, picker, &channels.into_iter().map(Slot::doc).collect(), most);
         return (0..).zip(best).map(|(place, channel)| ((place, 0), channel)).collect();

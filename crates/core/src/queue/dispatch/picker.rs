@@ -2,22 +2,25 @@
 
 use std::collections::BTreeSet;
 
+use willow_model::Id;
 use willow_query::{Compiled, Filter, Query};
 
 use super::{
     channel_order::ChannelOrder,
     consumer_groups::{channel_query, rows_to_tolerate},
+    pool::Pool,
     turns::Turn,
 };
 use crate::{
     context::work::Work,
     cursor::{CursorName, Stop},
+    limiter::WholeBucket,
     paging::draw::mix,
     queue::{
         QueueState,
         state::{
             query_taints::{CompiledTaints, tolerates},
-            rows::{Channel, ChannelScan, QueueRow},
+            rows::{BlockedBy, Channel, ChannelScan, PoolKey, QueueRow},
         },
     },
     table::{Slot, Table},
@@ -60,6 +63,10 @@ pub(in crate::queue) struct Picker<'a> {
     pub(in crate::queue) scan: Option<ChannelScan>,
     /// The turn in which the last channels were blocked, and how many.
     pub(in crate::queue) blocked_in_turn: Option<(Turn, u32)>,
+    /// If set, it searches the blocked channels in the list of this bucket, and not the available ones.
+    pub(super) list: Option<WholeBucket>,
+    /// Buckets in whose lists no other side wants anything.
+    pub(super) unopposed: Vec<Id>,
     pub(super) found: BestChannels,
     pub(super) draws: u64,
 }
@@ -107,6 +114,8 @@ impl<'a> Picker<'a> {
             offered: None,
             scan: None,
             blocked_in_turn: None,
+            list: None,
+            unopposed: Vec::new(),
             found: BestChannels::default(),
             draws: 0,
         }
@@ -115,6 +124,35 @@ impl<'a> Picker<'a> {
     /// Forgets the channels that were found. They are searched again.
     pub(in crate::queue) fn forget_found(&mut self) {
         self.found = BestChannels::default();
+    }
+
+    /// Searches the list of a bucket from another cursor, and then goes on where it was.
+    pub(super) fn in_list<T>(
+        &mut self,
+        bucket: &WholeBucket,
+        cursor: Option<Stop>,
+        search: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let outer = (self.cursor, self.offered.take(), self.scan.take(), std::mem::take(&mut self.found));
+        (self.list, self.cursor) = (Some(bucket.clone()), cursor);
+        let result = search(self);
+        (self.cursor, self.offered, self.scan, self.found) = outer;
+        self.list = None;
+        result
+    }
+
+    /// The pools that it looks at.
+    pub(super) fn pools<'b>(&'b self, state: &'b QueueState) -> impl Iterator<Item = (PoolKey, &'b Pool)> {
+        state.pools.searched_in(self.parts(), self.has_tolerations())
+    }
+
+    /// How many channels are in these pools.
+    pub(super) fn pooled(&self, state: &QueueState) -> usize {
+        self.pools(state).map(|(_, pool)| pool.channels.len() as usize).sum()
+    }
+
+    pub(super) fn parts(&self) -> Option<&[(Id, u64)]> {
+        self.list.as_ref().map(|bucket| &*bucket.parts)
     }
 
     pub(super) fn has_tolerations(&self) -> bool {
@@ -182,16 +220,20 @@ impl<'a> Picker<'a> {
     }
 }
 
-/// Whether the channel is available and the consumer wants it.
+/// Whether the channel is available, or in the list that the picker searches, and the consumer wants it.
 pub(super) fn may_take(
     channels: &Table<Channel>,
     state: &QueueState,
     picker: &Picker<'_>,
     channel: Slot<Channel>,
 ) -> bool {
-    let is_available =
-        |row: &Channel| row.state.pool_entry.is_some() && row.blocked_by.is_none_or(|by| state.pools.is_open(by));
-    channels.get(channel).is_some_and(is_available) && wants(channels, state, picker, channel)
+    let is_searched = |row: &Channel| match (&picker.list, row.blocked_by) {
+        _ if row.state.pool_entry.is_none() => false,
+        (None, blocked_by) => blocked_by.is_none_or(|by| state.pools.is_open(by)),
+        (Some(list), Some(BlockedBy::Limit { bucket, weight })) => list.has(bucket, weight),
+        (Some(_), _) => false,
+    };
+    channels.get(channel).is_some_and(is_searched) && wants(channels, state, picker, channel)
 }
 
 /// Whether the consumer wants a stored channel, even if that is blocked.

@@ -31,6 +31,9 @@ use crate::{
     types::queue::Taint,
 };
 
+/// The most sets of one bucket that a search of its list looks at. There are fewer, except for a while after an upgrade.
+const SETS_MAX: usize = 64;
+
 /// Channels that are ready, or that the same limit or pause blocks; either all with taints or all without.
 #[derive(Debug, Default)]
 pub(in crate::queue) struct Pool {
@@ -236,15 +239,28 @@ impl Pools {
         ready.into_iter().chain(blocked).flat_map(pools_of).filter(move |(key, _)| *key >= first)
     }
 
-    /// The pools that a bucket blocks for more than `amount`, the heaviest first.
-    pub(in crate::queue) fn heavier(&self, bucket: Id, amount: u64) -> impl Iterator<Item = (PoolKey, &Pool)> {
-        let [least, most] = [amount.saturating_add(1), u64::MAX].map(|weight| BlockedBy::Limit { bucket, weight });
-        self.blocked.range(least..=most).rev().flat_map(|(blocked_by, set)| pools_of((Some(*blocked_by), set)))
+    /// The pools of the [list](super::blocked_lists) with these parts, open or closed. Without a list, the same as [`Self::searched`].
+    pub(in crate::queue) fn searched_in<'a>(
+        &'a self,
+        list: Option<&'a [(Id, u64)]>,
+        has_tolerations: bool,
+    ) -> impl Iterator<Item = (PoolKey, &'a Pool)> {
+        let sets = list.into_iter().flatten().flat_map(|(bucket, most)| self.sets_of(*bucket, 0, *most).take(SETS_MAX));
+        let listed = sets.flat_map(|(blocked_by, set)| pools_of((Some(*blocked_by), set)));
+        let listed = listed.filter(move |(key, pool)| !pool.channels.is_empty() && (has_tolerations || !key.tainted));
+        list.is_none().then(|| self.searched(has_tolerations)).into_iter().flatten().chain(listed)
     }
 
-    /// How many channels are in these pools.
-    pub(in crate::queue) fn searched_len(&self, has_tolerations: bool) -> usize {
-        self.searched(has_tolerations).map(|(_, pool)| pool.channels.len() as usize).sum()
+    /// The weights above 1 for which a bucket has sets, the lightest first.
+    pub(in crate::queue) fn heavy_weights(&self, bucket: Id) -> impl Iterator<Item = u64> {
+        self.sets_of(bucket, 2, u64::MAX).filter_map(|(blocked_by, _)| match blocked_by {
+            BlockedBy::Limit { weight, .. } => Some(*weight),
+            BlockedBy::Pause(_) => None,
+        })
+    }
+
+    fn sets_of(&self, bucket: Id, least: u64, most: u64) -> impl Iterator<Item = (&BlockedBy, &ChannelSet)> {
+        self.blocked.range(BlockedBy::Limit { bucket, weight: least }..=BlockedBy::Limit { bucket, weight: most })
     }
 }
 

@@ -11,6 +11,7 @@ use std::{
     collections::{BinaryHeap, btree_set::Range},
 };
 
+use willow_model::Id;
 use willow_query::{Filter, Index};
 
 use super::{
@@ -78,7 +79,7 @@ pub(super) fn first_in_order(
         match_caches: &mut queues.match_caches,
         taint_condition: picker.taint_condition.as_ref(),
     };
-    let (pick, looked_at) = state.pools.first_in_order(&wanted, most, is_tolerated, context);
+    let (pick, looked_at) = state.pools.first_in_order((&wanted, picker.parts()), most, is_tolerated, context);
     cx.work.spend(looked_at * picker.row_cost);
     pick
 }
@@ -88,13 +89,13 @@ impl Pools {
     /// channels are not looked at.
     pub(in crate::queue) fn first_in_order(
         &mut self,
-        wanted: &Wanted<'_>,
+        (wanted, list): (&Wanted<'_>, Option<&[(Id, u64)]>),
         most: usize,
         is_tolerated: impl Fn(Slot<Channel>) -> bool,
         mut context: PoolContext<'_>,
     ) -> (Option<Pick>, usize) {
         let PoolContext { index, match_caches, .. } = &mut context;
-        let mut cursors: Vec<PoolCursor<'_>> = self.cursors(wanted).collect();
+        let mut cursors: Vec<PoolCursor<'_>> = self.cursors(wanted, list).collect();
         let mut next: BinaryHeap<Reverse<(Rank, usize)>> =
             cursors.iter().enumerate().map(|(at, cursor)| Reverse((cursor.next, at))).collect();
         let mut looked_at = 0;
@@ -137,9 +138,13 @@ impl Pools {
         (pick, looked_at)
     }
 
-    fn cursors(&self, wanted: &Wanted<'_>) -> impl Iterator<Item = PoolCursor<'_>> {
+    fn cursors<'a>(
+        &'a self,
+        wanted: &Wanted<'_>,
+        list: Option<&'a [(Id, u64)]>,
+    ) -> impl Iterator<Item = PoolCursor<'a>> {
         let order = wanted.order;
-        self.searched(wanted.tolerations.is_some()).map(move |(key, pool)| {
+        self.searched_in(list, wanted.tolerations.is_some()).map(move |(key, pool)| {
             let mut rest = pool.in_order(order).range(..);
             let next = rest.next().copied().unwrap_or(END);
             PoolCursor { key, pool, rest, next, looked_at: 0, asked_cache: false, was_cached: false }

@@ -20,11 +20,12 @@ use super::{
     blocked_sets::open_blocked_set,
     consumer_groups::Taker,
     contention::{Opening, serve_in_order},
-    heavy_items::{reserve_after_request, reserve_before_increment},
+    heavy_items::reserve_after_request,
     oversized_items::start_oversized_rechecks,
-    sides::{COMPARED, give_turn},
+    overtaking::reserve_before_increment,
+    sides::find_taker,
     take_items::Scope,
-    takers::{Served, draw_like, find_taker, receiver, serve_consumer},
+    takers::{Served, draw_like, receiver, serve_consumer},
 };
 use crate::{
     Context, Feature, WaiterId,
@@ -91,20 +92,14 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         start_oversized_rechecks(queues, limiter, cx);
     }
     let aside = cx.work.set_aside();
-    let (mut has_new_capacity, mut owed) = (true, None);
+    let mut has_new_capacity = true;
     loop {
         let mut is_done = true;
         for claim in queues.waiting_claims.take_cancelled() {
             limiter.cancel_claim(claim, cx);
             is_done = false;
         }
-        let with_capacity = limiter.take_buckets_with_capacity(cx);
-        if !with_capacity.is_empty() && queues.consumers.len() > 1 && cx.has(Feature::BestItemFirst) {
-            let offered = queues.offers.channels.iter().take(COMPARED);
-            let offered: Vec<_> = offered.filter_map(|slot| Some(queues.channels.get(*slot)?.queue)).collect();
-            owed = give_turn(queues, &with_capacity, &offered, limiter, cx);
-        }
-        for (bucket, weight) in with_capacity {
+        for (bucket, weight) in limiter.take_buckets_with_capacity(cx) {
             open_sets_of_bucket(queues, (bucket, weight), Slot::MIN, limiter, cx);
             (is_done, has_new_capacity) = (false, true);
         }
@@ -121,7 +116,7 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
             is_done = false;
         }
         if std::mem::take(&mut has_new_capacity) && limiter.has_limits() && cx.has(Feature::BestItemFirst) {
-            serve_in_order(queues, owed.take(), openings(queues, cx), limiter, cx);
+            serve_in_order(queues, openings(queues, cx), limiter, cx);
             continue;
         }
         if let Some(channel) = queues.offers.channels.pop_front() {
@@ -303,7 +298,7 @@ fn serve_ready_claim(queues: &mut Queues, claim: WaiterId, limiter: &mut Limiter
         Taker::Nobody | Taker::AskFrom(_) => false,
     };
     if !is_taken && cx.has(Feature::TurnsUnderLimits) {
-        queues.waiting_claims.give_up(&mut queues.channels, slot, false);
+        queues.waiting_claims.give_up(&mut queues.channels, slot, false, cx);
     } else if !is_taken {
         queues.waiting_claims.cancel(&mut queues.channels, slot);
     }

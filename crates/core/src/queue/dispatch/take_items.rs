@@ -3,30 +3,34 @@
 //! It picks the best channel in the consumer's order and claims capacity under its limits. If a limit or a pause blocks the
 //! channel, it picks the next one. So it ends with items, or when no available channel matches. Each blocked channel
 //! leaves the ready ones, or closes its set. So it is not tried again until something has changed. Work that a limit guarantees
-//! capacity to may go first (`owners.rs`), and so may a heavier item (`heavy_items.rs`).
+//! capacity to may go first (`owners.rs`), and so may a channel whose turn it is under one of the limits (`overtaking.rs`).
 
 use willow_model::{Id, KeyValues};
 
 use super::{
+    blocked_lists::awaited_by,
     crash_suspects::delay_suspect,
+    denials::hold_back,
     fair_keys::use_fair_key,
-    heavy_items::{reserve, reserve_for_heavier},
-    limit_turns::{cursor_names, is_next_in_turn, note_blocked, note_turn, rival_before},
-    oversized_items::{restore_oversized_item, set_aside_next_item},
-    owners::{owner_before, request_for_lease, want_back, want_back_if_wanted},
+    heavy_items::reserve_for_heavier,
+    limit_turns::{cursor_names, note_turn, rival_before},
+    next_turn::{Asker, Entrant},
+    oversized_items::restore_oversized_item,
+    overtaking::{Verdict, compare},
+    owners::{owner_before, request_for_lease, want_back_if_wanted},
     pick_channel::pick_channel,
     picker::{Pick, Picker},
-    sides::takers_of,
-    waiting_claims::{note_blocking_limit, note_denial},
+    sides::{Candidate, is_served},
+    waiting_claims::{claim_of, note_denial},
 };
 use crate::{
-    Context, Feature, WaiterId,
+    Context, Feature,
     declaration::ApplyCost,
     limiter::Limiter,
     limits,
     paging::draw::mix,
     queue::{
-        PauseKind, Queues,
+        Queues,
         state::{
             pauses::pause_of,
             rows::{BlockedBy, Channel, ChannelScan, Item, QueueRow, State},
@@ -46,8 +50,6 @@ pub(super) const DEQUEUE_BYTES: usize = 16 * 1024 * 1024;
 const DELIVERED: usize = 40;
 /// Rows that are read to find the channel of one item, if the first channels match.
 const FOUND: usize = 8;
-/// The cost of a denied claim, in rows: the channel moves to another pool.
-const DENIED: usize = 32;
 
 /// Who wants items, and from which channels.
 #[derive(Debug)]
@@ -58,6 +60,13 @@ pub(in crate::queue) struct TakeRequest<'a> {
     pub(in crate::queue) scope: Scope,
     /// Where an earlier search stopped.
     pub(in crate::queue) scan: Option<Box<ChannelScan>>,
+    pub(in crate::queue) asker: Asker,
+}
+
+impl<'a> TakeRequest<'a> {
+    pub(in crate::queue) const fn of_newcomer(dequeue: &'a Dequeue, seed: u64) -> Self {
+        Self { dequeue, seed, scope: Scope::All, scan: None, asker: Asker::Newcomer }
+    }
 }
 
 /// The channels that a request tries.
@@ -69,8 +78,6 @@ pub(in crate::queue) enum Scope {
     Offered(Slot<Channel>),
     /// Like `Offered`, but it stops after one try.
     Best(Slot<Channel>),
-    /// Like `Best`, unless an older consumer than this one wants what it picks.
-    Unshared(Slot<Channel>, WaiterId),
     /// This channel, and no other.
     Only(Slot<Channel>),
     /// Like `Only`, for the work of a share, which uses up no turn.
@@ -82,7 +89,7 @@ impl Scope {
         match self {
             Self::Only(_) | Self::Owner(_) if has_tried => Pick::Nothing,
             Self::Only(channel) | Self::Owner(channel) => Pick::Channel(channel),
-            Self::Best(_) | Self::Unshared(..) if has_tried => Pick::Later,
+            Self::Best(_) if has_tried => Pick::Later,
             _ if has_tried && cx.work.is_spent() => Pick::Later,
             _ => pick_channel(queues, picker, cx),
         }
@@ -92,11 +99,7 @@ impl Scope {
     pub(super) const fn channel(self) -> Option<Slot<Channel>> {
         match self {
             Self::All => None,
-            Self::Offered(channel)
-            | Self::Best(channel)
-            | Self::Unshared(channel, _)
-            | Self::Only(channel)
-            | Self::Owner(channel) => Some(channel),
+            Self::Offered(channel) | Self::Best(channel) | Self::Only(channel) | Self::Owner(channel) => Some(channel),
         }
     }
 }
@@ -109,16 +112,22 @@ pub(in crate::queue) struct Taken {
     pub(in crate::queue) is_done: bool,
     /// Where to continue, if not.
     pub(in crate::queue) scan: Option<Box<ChannelScan>>,
+    /// Who goes before the next item of an [`Asker::Contender`].
+    pub(in crate::queue) yields_to: Option<Candidate>,
 }
 
 /// What has come of a picked channel.
 enum Claim {
-    /// Its next item counts under this counter, and in these windows of rate limits.
-    Granted(KeyValues, Box<[Id]>),
+    /// Its next item counts under this counter, and in these windows of rate limits. The channel stays in the list of this bucket.
+    Granted(KeyValues, Box<[Id]>, Option<Id>),
     /// The channel is blocked, or has another next item now.
     PickAgain,
     /// Its next item must not be prefetched. No later item is either, or it might never get a free slot.
     NeedsFreeSlot,
+    /// It is the turn of this channel.
+    Instead(Slot<Channel>),
+    /// It is the turn of another consumer.
+    Yield(Candidate),
 }
 
 impl Dequeue {
@@ -139,10 +148,9 @@ pub(in crate::queue) fn take_items(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Taken {
-    let TakeRequest { dequeue, seed, scope, scan } = request;
+    let TakeRequest { dequeue, seed, scope, scan, asker } = request;
     let mut taken = Taken { is_done: true, ..Taken::default() };
-    let row = queues.queue_row(queue);
-    if row.deleting || row.paused_whole(PauseKind::Dequeue) {
+    if !is_served(queues, queue) {
         return taken;
     }
     if let Order::Fair(fair) = &dequeue.order {
@@ -166,20 +174,17 @@ pub(in crate::queue) fn take_items(
             }
         };
         tries += 1;
-        let (channel, takes_turn) = match scope {
-            Scope::Only(_) => (picked, true),
-            Scope::Owner(_) => (picked, false),
-            _ => instead_of(queues, picked, &picker, limiter, cx),
-        };
-        if let Scope::Unshared(_, oldest) = scope
-            && takers_of(queues, channel, cx).first().is_some_and(|(first, _)| *first < oldest)
-        {
-            break;
-        }
-        let (counter, windows) = match try_channel(queues, channel, dequeue, &mut picker, limiter, cx) {
-            Claim::Granted(counter, windows) => (counter, windows),
-            Claim::PickAgain => continue,
+        // A batch fills before others are served.
+        let asker = if dequeue.batch.is_some() && !taken.items.is_empty() { Asker::Newcomer } else { asker };
+        let (channel, takes_turn, claim) = try_picked(queues, (picked, scope, asker), &mut picker, limiter, cx);
+        let (counter, windows, list) = match claim {
+            Claim::Granted(counter, windows, list) => (counter, windows, list),
+            Claim::PickAgain | Claim::Instead(_) => continue,
             Claim::NeedsFreeSlot => break,
+            Claim::Yield(other) => {
+                (taken.yields_to, taken.is_done) = (Some(other), false);
+                break;
+            }
         };
         cx.work.spend(DELIVERED);
         queues.waiting_claims.forget_limits(&mut queues.channels, channel);
@@ -191,6 +196,9 @@ pub(in crate::queue) fn take_items(
             break;
         };
         queues.update_channel(channel, limiter, cx);
+        if let Some(bucket) = list.filter(|_| queues.channel_row(channel).state.pool_entry.is_some()) {
+            queues.waiting_claims.remember_limit(&mut queues.channels, channel, bucket);
+        }
         want_back_if_wanted(queues, channel, limiter, cx);
         picker.took(channel, queues.channels.get(channel), stop);
         if channel != picked {
@@ -204,6 +212,28 @@ pub(in crate::queue) fn take_items(
     }
     taken.scan = picker.scan.map(Box::new);
     taken
+}
+
+/// Tries the picked channel, or one that goes before it. Returns which, and whether this uses up the turn of the picked one.
+fn try_picked(
+    queues: &mut Queues,
+    (picked, scope, asker): (Slot<Channel>, Scope, Asker),
+    picker: &mut Picker<'_>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> (Slot<Channel>, bool, Claim) {
+    let (channel, takes_turn) = match scope {
+        Scope::Only(_) => (picked, true),
+        Scope::Owner(_) => (picked, false),
+        _ => instead_of(queues, picked, picker, limiter, cx),
+    };
+    let is_picked = takes_turn && !matches!(scope, Scope::Only(_));
+    match try_channel(queues, Entrant { channel, asker, is_picked }, picker, limiter, cx) {
+        Claim::Instead(channel) => {
+            (channel, true, try_channel(queues, Entrant { channel, asker, is_picked: false }, picker, limiter, cx))
+        }
+        claim => (channel, takes_turn, claim),
+    }
 }
 
 /// The channel to take from, and whether this uses up the turn of the picked one.
@@ -220,7 +250,7 @@ fn instead_of(
     }
     match queues.waiting_claims.owed_channel(&queues.channels, &queues.queue_states, picker, cx) {
         Some(owed) if owed != picked => (owed, false),
-        Some(_) if cx.has(Feature::BestItemFirst) => (picked, true),
+        _ if cx.has(Feature::BestItemFirst) => (picked, true),
         _ => (rival_before(queues, picked, picker, cx).unwrap_or(picked), true),
     }
 }
@@ -228,12 +258,12 @@ fn instead_of(
 /// Claims capacity for the next item of a picked channel.
 fn try_channel(
     queues: &mut Queues,
-    channel: Slot<Channel>,
-    dequeue: &Dequeue,
+    entrant: Entrant,
     picker: &mut Picker<'_>,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Claim {
+    let (channel, dequeue) = (entrant.channel, picker.dequeue);
     if queues.update_next_item(channel, limiter, cx)
         || dequeue.version.is_none() && queues.withhold_newer_job(channel, limiter, cx)
         || restore_oversized_item(queues, channel, limiter, cx)
@@ -245,40 +275,28 @@ fn try_channel(
     if dequeue.is_prefetch && must_start_at_once(queues.channel_row(channel), &queues.items) {
         return Claim::NeedsFreeSlot;
     }
-    let contested = reserve_for_heavier(queues, channel, picker, limiter, cx);
-    let is_in_turn = !cx.has(Feature::BestItemFirst) || !is_out_of_turn(queues, channel, limiter, cx);
-    let blocked_by = match claim_capacity(queues, channel, limiter, cx) {
-        Ok((counter, windows)) => {
-            if is_in_turn {
-                note_turn(queues, channel, contested, picker, cx);
+    let mut list = None;
+    let claimed = if cx.has(Feature::BestItemFirst) {
+        match compare(queues, entrant, picker, limiter, cx) {
+            Verdict::Claim(start) => {
+                list = awaited_by(queues.channel_row(channel)).filter(|_| start.stays_listed);
+                claim_capacity(queues, channel, limiter, cx).inspect(|_| start.note(queues, limiter, cx))
             }
-            return Claim::Granted(counter, windows);
+            Verdict::Instead(other) => return Claim::Instead(other),
+            Verdict::Yield(other) => return Claim::Yield(other),
         }
-        Err(blocked_by) => blocked_by,
+    } else {
+        let contested = reserve_for_heavier(queues, channel, picker, limiter, cx);
+        claim_capacity(queues, channel, limiter, cx).inspect(|_| note_turn(queues, channel, contested, picker, cx))
     };
-    cx.work.spend(DENIED);
-    queues.blocked_sets.count_denial();
-    if let BlockedBy::Limit { bucket, weight } = blocked_by {
-        if set_aside_next_item(queues, channel, limiter, cx) {
-            picker.forget_found();
-            return Claim::PickAgain;
+    match claimed {
+        Ok((counter, windows)) => return Claim::Granted(counter, windows, list),
+        Err(blocked_by) if hold_back(queues, channel, blocked_by, Some(picker), limiter, cx) => {
+            picker.blocked(queues.channel_row(channel));
         }
-        note_blocked(queues, bucket, weight, picker, cx);
-        let is_next = is_next_in_turn(queues, bucket, picker, cx);
-        if note_blocking_limit(queues, channel, bucket, is_next) {
-            reserve(queues, (channel, bucket), picker, limiter, cx);
-        }
-        want_back(queues, channel, limiter, cx);
+        Err(_) => picker.forget_found(),
     }
-    queues.block_channel(channel, blocked_by, limiter);
-    picker.blocked(queues.channel_row(channel));
     Claim::PickAgain
-}
-
-/// Whether a reservation or a share admits the next item of a channel. If that moved a cursor, it would skip the channels in between.
-fn is_out_of_turn(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &Context) -> bool {
-    queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.waiter.is_some() || history.is_owed)
-        || limiter.has_shares() && limiter.is_guaranteed(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms)
 }
 
 /// Whether the next item of a channel has only one attempt left, or a maximum runtime that would pass while it is prefetched.
@@ -301,10 +319,8 @@ fn claim_capacity(
         return Err(BlockedBy::Pause(pause));
     }
     let counter = channel.state.counter.clone().unwrap_or_else(|| queues.counter_of(slot));
-
-    let waiter = channel.limit_history.as_ref().and_then(|history| history.waiter);
     let demand = queues.demand_of(slot);
-    match limiter.claim(&counter, &demand, waiter, cx) {
+    match limiter.claim(&counter, &demand, claim_of(queues, slot), cx) {
         Ok(windows) => Ok((counter, windows)),
         Err(denied) => Err(note_denial(queues, slot, &demand, denied)),
     }

@@ -6,6 +6,8 @@ use super::{
     batches::give_items,
     consumer_groups::Taker,
     crash_suspects::consumer_for,
+    next_turn::Asker,
+    sides::find_taker,
     take_items::{Scope, TakeRequest, take_items},
 };
 use crate::{
@@ -13,7 +15,7 @@ use crate::{
     limiter::Limiter,
     paging::draw::mix,
     queue::{
-        PauseKind, Queues,
+        Queues,
         state::{
             rows::{Channel, ChannelScan, Consumer},
             tables::QueueStates,
@@ -36,28 +38,6 @@ pub(in crate::queue) enum Served {
     Nothing,
     /// The search is not done, and continues from here.
     Later(Option<Box<ChannelScan>>),
-}
-
-/// Finds the consumer that waits longest for a channel, starting at `from`. If the channel is blocked, there is
-/// none, unless its waiting claim is ready.
-pub(super) fn find_taker(
-    queues: &Queues,
-    slot: Slot<Channel>,
-    is_claim_ready: bool,
-    from: WaiterId,
-    cx: &mut Context,
-) -> Taker {
-    let Some(channel) = queues.channels.get(slot).filter(|channel| channel.state.pool_entry.is_some()) else {
-        return Taker::Nobody;
-    };
-    let (row, state) = (queues.queue_row(channel.queue), queues.state(channel.queue));
-    let is_searched = channel.blocked_by.is_none_or(|blocked_by| state.pools.is_open(blocked_by));
-    if !(is_claim_ready || is_searched) || row.deleting || row.paused_whole(PauseKind::Dequeue) {
-        return Taker::Nobody;
-    }
-    cx.work.spend(state.rows_of_query_taints());
-    let taints = state.taints_of(slot, channel);
-    state.groups.first_taker(slot, (channel, &taints), &state.index, from, &mut cx.work)
 }
 
 /// The consumer to which a channel is offered: `oldest`, unless another one suits its next item better.
@@ -127,7 +107,13 @@ pub(super) fn serve_consumer(
         return Served::Nothing;
     };
     let (queue, seed, dequeue) = (consumer.queue, consumer.entropy, Arc::clone(&consumer.dequeue));
-    let taken = take_items(queues, queue, TakeRequest { dequeue: &dequeue, seed, scope, scan }, limiter, cx);
+    let taken = take_items(
+        queues,
+        queue,
+        TakeRequest { dequeue: &dequeue, seed, scope, scan, asker: Asker::Waiting },
+        limiter,
+        cx,
+    );
     if !taken.items.is_empty() {
         give_items(queues, waiter, taken.items, limiter, cx);
         return Served::Items;

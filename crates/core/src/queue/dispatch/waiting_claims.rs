@@ -31,9 +31,9 @@ use crate::{
     types::dequeue::Order,
 };
 
-/// Claims that wait at the same time. Further channels are tried as usual until there are fewer.
+/// Claims that wait at the same time, and as many again in their turns. Further channels are tried as usual until there are fewer.
 const WAITING_CLAIMS_MAX: usize = 1000;
-/// How often the blocking limit must change before the claim of a channel waits. Most channels get through without
+/// How often the blocking limit must change, or a turn be lost, before the claim of a channel waits. Most channels get through without
 /// this, and then each consumer gets the best channel in its own order. A waiting claim comes before that order.
 const LIMIT_CHANGES_MIN: u32 = 10;
 /// The channels that are owed a delivery, and that a dequeue looks at.
@@ -57,6 +57,8 @@ pub(in crate::queue) struct WaitingClaims {
     by_check: BTreeSet<(Option<u64>, Slot<Channel>)>,
     /// Those with [`LimitHistory::is_unwanted`].
     unwanted: BTreeSet<(Slot<QueueRow>, Slot<Channel>)>,
+    /// Ready channels that have waited for a bucket, and were not tried since.
+    released: BTreeSet<(Id, Slot<QueueRow>, Slot<Channel>)>,
     /// When [`Timer::Claims`] is due.
     timer_ms: Option<u64>,
 }
@@ -65,6 +67,7 @@ impl WaitingClaims {
     /// Notes what the row of a channel says.
     pub(in crate::queue) fn insert(&mut self, slot: Slot<Channel>, channel: &Channel) {
         let Some(history) = &channel.limit_history else { return };
+        self.note_released(slot, channel);
         self.owed.extend(history.is_owed.then_some((channel.queue, slot)));
         if let Some(claim) = history.waiter {
             self.channels.insert(claim, slot);
@@ -77,6 +80,7 @@ impl WaitingClaims {
     /// The opposite of [`Self::insert`].
     fn remove(&mut self, slot: Slot<Channel>, channel: &Channel) {
         let Some(history) = &channel.limit_history else { return };
+        self.released.remove(&(history.bucket, channel.queue, slot));
         self.owed.remove(&(channel.queue, slot));
         if let Some(claim) = history.waiter {
             self.channels.remove(&claim);
@@ -84,6 +88,30 @@ impl WaitingClaims {
             self.by_check.remove(&(history.check_ms, slot));
             self.unwanted.remove(&(channel.queue, slot));
         }
+    }
+
+    /// A channel has entered a pool, or left one.
+    pub(in crate::queue) fn note_released(&mut self, slot: Slot<Channel>, channel: &Channel) {
+        let Some(history) = &channel.limit_history else { return };
+        if channel.blocked_by.is_none() && channel.state.pool_entry.is_some() {
+            self.released.insert((history.bucket, channel.queue, slot));
+        } else {
+            self.released.remove(&(history.bucket, channel.queue, slot));
+        }
+    }
+
+    pub(super) fn has_released(&self) -> bool {
+        !self.released.is_empty()
+    }
+
+    /// The released channels of a bucket, from this queue on.
+    pub(super) fn released(
+        &self,
+        bucket: Id,
+        from: Slot<QueueRow>,
+    ) -> impl Iterator<Item = (Slot<QueueRow>, Slot<Channel>)> {
+        let released = self.released.range((bucket, from, Slot::MIN)..).take_while(move |(of, ..)| *of == bucket);
+        released.map(|(_, queue, slot)| (*queue, *slot))
     }
 
     /// Gives new claims their first check.
@@ -128,10 +156,21 @@ impl WaitingClaims {
     }
 
     /// Cancels a claim for which there is no worker. Its channel is owed the next delivery.
-    pub(super) fn give_up(&mut self, channels: &mut Table<Channel>, slot: Slot<Channel>, has_lapsed: bool) {
-        let Some(bucket) = channels[slot].limit_history.as_ref().map(|history| history.bucket) else { return };
+    pub(super) fn give_up(
+        &mut self,
+        channels: &mut Table<Channel>,
+        slot: Slot<Channel>,
+        has_lapsed: bool,
+        cx: &Context,
+    ) {
+        let Some(LimitHistory { bucket, waiter, .. }) = channels[slot].limit_history.as_deref().copied() else {
+            return;
+        };
         self.cancel(channels, slot);
-        self.change_limit_history(channels, slot, bucket, |it| (it.is_owed, it.is_unwanted) = (true, has_lapsed));
+        // Otherwise, its only worker might each time have got the item of the claim before it.
+        let position = waiter.filter(|_| !has_lapsed && cx.has(Feature::BestItemFirst));
+        let owe = |it: &mut LimitHistory| (it.is_owed, it.is_unwanted, it.position) = (true, has_lapsed, position);
+        self.change_limit_history(channels, slot, bucket, owe);
     }
 
     pub(in crate::queue) fn channel_of(&self, claim: WaiterId) -> Option<Slot<Channel>> {
@@ -144,11 +183,12 @@ impl WaitingClaims {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        !self.has_room_for(1)
+        self.channels.len() >= WAITING_CLAIMS_MAX
     }
 
-    pub(super) fn has_room_for(&self, claims: usize) -> bool {
-        self.channels.len() + claims <= WAITING_CLAIMS_MAX
+    /// Whether a channel can reserve in its turn. Claims that wait for other reasons must not prevent that.
+    pub(super) fn has_room_in_turn(&self) -> bool {
+        self.channels.len() < 2 * WAITING_CLAIMS_MAX
     }
 
     pub(super) fn take_cancelled(&mut self) -> Vec<WaiterId> {
@@ -195,8 +235,15 @@ impl WaitingClaims {
     ) {
         let channel = channels.get_mut(slot).expect("the caller's channel is stored");
         self.remove(slot, channel);
-        let first =
-            LimitHistory { bucket, changes: 0, waiter: None, is_owed: false, check_ms: None, is_unwanted: false };
+        let first = LimitHistory {
+            bucket,
+            changes: 0,
+            waiter: None,
+            is_owed: false,
+            check_ms: None,
+            is_unwanted: false,
+            position: None,
+        };
         let history = channel.limit_history.get_or_insert_with(|| Box::new(first));
         history.bucket = bucket;
         change(history);
@@ -209,10 +256,15 @@ impl WaitingClaims {
     }
 }
 
+/// The position of a channel in the wait queues.
+pub(super) fn claim_of(queues: &Queues, slot: Slot<Channel>) -> Option<WaiterId> {
+    queues.channel_row(slot).limit_history.as_ref()?.waiter
+}
+
 /// The pool entry of a channel that is not paused, and whose claim is in no wait queue.
 pub(super) fn entry_without_claim(queues: &Queues, slot: Slot<Channel>, cx: &mut Context) -> Option<PoolEntry> {
     let channel = queues.channel_row(slot);
-    let has_claim = channel.limit_history.as_ref().is_some_and(|history| history.waiter.is_some());
+    let has_claim = claim_of(queues, slot).is_some();
     let is_paused = queues.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
     channel
         .state
@@ -231,12 +283,13 @@ pub(super) fn is_crowded_out(queues: &Queues, slot: Slot<Channel>, limiter: &Lim
 pub(super) fn note_denial(queues: &mut Queues, slot: Slot<Channel>, demand: &Demand, denied: Denied) -> BlockedBy {
     let (channel, Denied { bucket, amount, unit }) = (queues.channel_mut(slot), denied);
     (channel.is_blocked_at_zero, channel.blocking_unit) = (amount > demand.of(unit.as_deref()), unit);
+    channel.waits_for_any = false;
     BlockedBy::Limit { bucket, weight: amount }
 }
 
 /// A consumer wants the channel, but this limit blocks it. True if its claim must wait in the wait queue from now on, because again and
-/// again it was another limit before, or the channel `is_next` and others have taken the capacity, or its claim has lapsed.
-pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, bucket: Id, is_next: bool) -> bool {
+/// again it was another limit before, or its claim has lapsed.
+pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, bucket: Id) -> bool {
     let channel = queues.channel_row(slot);
     let history = channel.limit_history.as_deref().copied();
     let before = match channel.blocked_by {
@@ -247,12 +300,23 @@ pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, buck
     if !is_waiting && history.is_some_and(|history| history.is_unwanted) {
         return !queues.waiting_claims.is_full();
     }
-    if is_waiting || before.is_none_or(|before| before == bucket && !is_next) {
-        return false;
-    }
-    let changes = history.map_or(0, |history| history.changes) + 1;
+    !is_waiting
+        && before.is_some_and(|before| before != bucket)
+        && count_change(queues, slot, bucket)
+        && !queues.waiting_claims.is_full()
+}
+
+/// Another item has started in the turn of a channel that waits for this bucket. True if its claim must wait in the wait queue from now on.
+pub(super) fn note_lost_turn(queues: &mut Queues, slot: Slot<Channel>, bucket: Id) -> bool {
+    claim_of(queues, slot).is_none() && count_change(queues, slot, bucket) && queues.waiting_claims.has_room_in_turn()
+}
+
+/// True if there were enough.
+fn count_change(queues: &mut Queues, slot: Slot<Channel>, bucket: Id) -> bool {
+    let changes =
+        queues.channel_row(slot).limit_history.as_ref().map_or(0, |history| history.changes).saturating_add(1);
     queues.waiting_claims.change_limit_history(&mut queues.channels, slot, bucket, |history| history.changes = changes);
-    changes >= LIMIT_CHANGES_MIN && !queues.waiting_claims.is_full()
+    changes >= LIMIT_CHANGES_MIN
 }
 
 /// Lets the claim of a channel that this bucket blocks wait in the wait queues of all its limits.
@@ -267,7 +331,7 @@ pub(super) fn join_wait_queue(
     join_wait_queue_at(queues, slot, (bucket, waiter), limiter, cx);
 }
 
-/// [`join_wait_queue`] at the position of an unused id.
+/// [`join_wait_queue`] at the position of an unused id, unless the channel has one.
 pub(super) fn join_wait_queue_at(
     queues: &mut Queues,
     slot: Slot<Channel>,
@@ -278,6 +342,8 @@ pub(super) fn join_wait_queue_at(
     if is_crowded_out(queues, slot, limiter, cx) {
         return;
     }
+    let position = queues.channel_row(slot).limit_history.as_ref().and_then(|history| history.position);
+    let waiter = position.filter(|old| !queues.waiting_claims.cancelled.contains(old)).unwrap_or(waiter);
     limiter.wait_to_claim(waiter, &queues.counter_of(slot), &queues.demand_of(slot), cx);
     let join = |history: &mut LimitHistory| (history.waiter, history.is_unwanted) = (Some(waiter), false);
     queues.waiting_claims.change_limit_history(&mut queues.channels, slot, bucket, join);

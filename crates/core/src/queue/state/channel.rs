@@ -37,11 +37,11 @@ impl Channel {
         self.next_item(items).map_or_else(|| 1.into(), |next| items[next].demand())
     }
 
-    /// The capacity that its next item needs under the limit that has blocked it.
+    /// The capacity for which its next item waits under the limit that has blocked it.
     fn needed_by_next(&self, items: &Table<Item>) -> u64 {
         let (demand, unit) = (self.demand_of_next(items), self.blocking_unit.as_deref());
         let waits_at_zero = self.is_blocked_at_zero && unit.and_then(|unit| demand.costs.get(unit)).is_some();
-        demand.of(unit).max(waits_at_zero.into())
+        demand.of(unit).max(waits_at_zero.into()).min(if self.waits_for_any { 1 } else { u64::MAX })
     }
 }
 
@@ -76,6 +76,7 @@ impl Queues {
             front_until: None,
             blocking_unit: None,
             is_blocked_at_zero: false,
+            waits_for_any: false,
             state: ChannelState::default(),
         });
         self.state_mut(queue).index.insert(slot.doc(), id, &key_values, &[]);
@@ -140,6 +141,8 @@ impl Queues {
         channel.state.pool_entry = entry;
         let Some(entry) = entry else { return };
         self.heavy_channels.insert(slot, &entry, blocked_by);
+        self.waiting_claims.note_released(slot, channel);
+        self.blocked_sets.note_member(queue, blocked_by);
         let taints: Vec<Taint> = channel.taints().to_vec();
         let state = &mut self.queue_states[queue];
         let crate::queue::QueueState { pools, index, .. } = state;
@@ -161,6 +164,7 @@ impl Queues {
         let (queue, blocked_by) = (channel.queue, channel.blocked_by);
         let Some(entry) = channel.state.pool_entry.take() else { return };
         self.heavy_channels.remove(slot, &entry, blocked_by);
+        self.waiting_claims.note_released(slot, channel);
         count_pooled_items(&mut self.channels, &mut self.queue_states, slot);
         let channel = self.channels.get(slot).expect("the caller's channel is stored");
         let pools = &mut self.queue_states[queue].pools;

@@ -165,6 +165,9 @@ pub(crate) struct Channel {
     /// Whether that limit has blocked a cost of 0, which then waits like one of 1.
     #[serde(rename = "+22 is_blocked_at_zero")]
     pub(in crate::queue) is_blocked_at_zero: bool,
+    /// Whether it waits until that limit has any capacity, whatever its next item needs: see [`crate::queue::dispatch::denials`].
+    #[serde(rename = "+23 waits_for_any")]
+    pub(in crate::queue) waits_for_any: bool,
 }
 
 /// Which limits have blocked a channel. See [`crate::queue::dispatch::waiting_claims`].
@@ -172,7 +175,7 @@ pub(crate) struct Channel {
 pub(in crate::queue) struct LimitHistory {
     /// The bucket that blocked it last.
     pub(in crate::queue) bucket: Id,
-    /// How often this was another bucket than before.
+    /// How often this was another bucket than before, or it has lost its turn.
     pub(in crate::queue) changes: u32,
     /// The channel's claim, if it waits in the wait queues of the Limiter.
     pub(in crate::queue) waiter: Option<WaiterId>,
@@ -185,6 +188,9 @@ pub(in crate::queue) struct LimitHistory {
     /// Whether the last check has found no worker, and none has asked for it since. Without a waiting claim, that has lapsed.
     #[serde(rename = "+23 is_unwanted")]
     pub(in crate::queue) is_unwanted: bool,
+    /// The position of the claim that was ready when no consumer waited. Its next claim gets it back.
+    #[serde(rename = "+23 position")]
+    pub(in crate::queue) position: Option<WaiterId>,
 }
 
 /// The metadata and taints of a channel.
@@ -198,7 +204,7 @@ pub(in crate::queue) struct Meta {
 /// Why a channel that has items to deliver is not tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(in crate::queue) enum BlockedBy {
-    /// The bucket has no capacity for its next item. If the rule has a unit, `weight` is the cost in that unit.
+    /// The bucket has no capacity for this weight, and its next item needs at least that. If the rule has a unit, it is a cost in that unit.
     Limit { bucket: Id, weight: u64 },
     /// The pause with this id.
     Pause(Revision),

@@ -30,6 +30,7 @@ shift_fields! {
     Channel {
         id, queue, key_values, meta, revision, blocked_by: not_moved, limit_history: not_moved, delivered,
         delivered_ms: log_time, state: not_moved, is_strict, front_until, blocking_unit, is_blocked_at_zero,
+        waits_for_any,
     }
     Meta { pairs, taints }
     Item {

@@ -1,10 +1,10 @@
 //! Workers with different queries compete for the capacity of one limit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use willow_core::{
     Outcome, Reply, WaiterId,
-    limiter::{CreateOverride, Limit, Selector},
+    limiter::{CreateOverride, Increment, Limit, Selector},
     queue::{self, CreateQueue, Delivery, Dequeue, Enqueue, Order, PauseKind},
 };
 use willow_model::{
@@ -21,20 +21,44 @@ use crate::support::{
 pub(super) struct Workers {
     pub(super) bench: Bench,
     waiting: BTreeMap<WaiterId, Dequeue>,
+    increments: BTreeSet<WaiterId>,
     pub(super) running: Vec<Delivery>,
     pub(super) starts: Vec<String>,
 }
 
 impl Workers {
-    pub(super) fn new(mut bench: Bench, requests: impl IntoIterator<Item = Dequeue>) -> Self {
-        let waiting = requests.into_iter().map(|request| (bench.wait(request.clone()), request)).collect();
-        Self { bench, waiting, running: vec![], starts: vec![] }
+    pub(super) fn new(bench: Bench, requests: impl IntoIterator<Item = Dequeue>) -> Self {
+        let mut workers =
+            Self { bench, waiting: BTreeMap::new(), increments: BTreeSet::new(), running: vec![], starts: vec![] };
+        requests.into_iter().for_each(|request| workers.ask(request));
+        workers
+    }
+
+    /// Takes items until it has to wait.
+    fn ask(&mut self, request: Dequeue) {
+        loop {
+            match self.bench.apply(request.clone()) {
+                Ok(Outcome::Waiting(waiter)) => return drop(self.waiting.insert(waiter, request)),
+                reply => self.start(deliveries_of(reply)),
+            }
+        }
+    }
+
+    pub(super) fn increment(&mut self, increment: Increment) {
+        if let Outcome::Waiting(waiter) = self.bench.apply(increment).expect("it can wait") {
+            self.increments.insert(waiter);
+        }
+    }
+
+    pub(super) fn waiting_increments(&self) -> usize {
+        self.increments.len()
     }
 
     /// Notes what the last command has started.
     pub(super) fn receive(&mut self) {
         let (mut started, mut served) = (Vec::new(), Vec::new());
         for (waiter, reply) in self.bench.logged.take_resolved() {
+            self.increments.remove(&waiter);
             if let Some(request) = self.waiting.remove(&waiter) {
                 started.extend(deliveries_of(reply));
                 served.push(request);
@@ -42,14 +66,7 @@ impl Workers {
         }
         started.sort_by_key(|delivery| delivery.token.revision);
         self.start(started);
-        for request in served {
-            loop {
-                match self.bench.apply(request.clone()) {
-                    Ok(Outcome::Waiting(waiter)) => break drop(self.waiting.insert(waiter, request)),
-                    reply => self.start(deliveries_of(reply)),
-                }
-            }
-        }
+        served.into_iter().for_each(|request| self.ask(request));
     }
 
     fn start(&mut self, deliveries: Vec<Delivery>) {
@@ -454,7 +471,7 @@ fn urgent_items_go_first_behind_thousands_that_another_limit_blocks() {
 }
 
 #[test]
-fn more_queues_than_are_compared_all_get_their_turns() {
+fn forty_queues_get_equal_turns() {
     let mut bench = limited_to(0);
     let names: Vec<_> = (0..40).map(|number| format!("q{number}")).collect();
     for name in &names {
@@ -473,7 +490,7 @@ fn more_queues_than_are_compared_all_get_their_turns() {
         workers.bench.logged.call(queue::Ack { queue: Selector::Name(data(&done).into()), items: vec![of(&done)] });
     }
     let turns: Vec<_> = names.iter().map(|name| workers.starts.iter().filter(|start| *start == name).count()).collect();
-    assert!(turns.iter().all(|turns| (7..=14).contains(turns)), "{turns:?}");
+    assert!(turns.iter().all(|turns| *turns == 10), "{turns:?}");
 }
 
 #[test]
@@ -496,7 +513,7 @@ fn a_worker_with_another_order_hides_no_urgent_item_from_those_that_go_by_priori
 }
 
 #[test]
-fn a_worker_whose_query_keeps_changing_takes_turns_like_any_other() {
+fn a_worker_whose_query_keeps_changing_gets_at_most_about_two_turns_in_a_round() {
     let mut bench = limited_to(0);
     for kind in ["fixed", "moving"] {
         bench.try_enqueue(vec![item(&format!("pool=db kind={kind} at=0"), kind); 30]);
@@ -512,5 +529,5 @@ fn a_worker_whose_query_keeps_changing_takes_turns_like_any_other() {
         bench.ack(&done);
         starts.push(data(&done).to_owned());
     }
-    assert!((9..=11).contains(&starts.iter().filter(|kind| *kind == "fixed").count()), "{starts:?}");
+    assert!((6..=11).contains(&starts.iter().filter(|kind| *kind == "fixed").count()), "{starts:?}");
 }

@@ -1,25 +1,30 @@
-//! No stream of items starves, whichever others share its limits. Only the order of its workers may hold it back for ever.
+//! Streams of items share limits. None starves, sides get equal turns, and no item starts before a better one that was there first.
+
+use std::collections::BTreeMap;
 
 use willow_core::{
     LogVersion,
-    limiter::{Limit, Selector},
+    limiter::{Increment, Limit, Selector},
     queue::{Ack, BatchOptions, CreateQueue, Dequeue, Enqueue, Order},
 };
 
-use super::contention::{Workers, add_share, dice, orders, worker};
+use super::contention::{Workers, add_share_of, dice, orders, worker};
 use crate::support::{
-    check_replay_and_restore,
+    check_replay_and_restore, kv,
     queue::{Bench, config, data, item, of, with},
 };
 
-const QUEUES: [&str; 2] = ["q", "other"];
+const QUEUES: [&str; 4] = ["q", "b", "c", "d"];
 /// Rare cases that longer runs have found.
-const HAVE_STARVED: [u64; 6] = [261, 359, 462, 513, 730, 1206];
+const HAVE_FAILED: [u64; 3] = [287, 430, 1391];
 const FILL_MS: u64 = 10;
 /// Steps after which only the streams' own rhythm is left.
-const WARM_UP: u64 = 60;
+const WARM_UP: u64 = 40;
 /// A stream has starved if it does not start twice between those and these.
-const STEPS: u64 = 600;
+const STEPS: u64 = 1500;
+/// So many workers of a pool are never all served at once.
+const ALWAYS_WAITING: usize = 8;
+const BACKLOG: usize = 8;
 
 /// Workers with one query.
 #[derive(Debug)]
@@ -30,153 +35,282 @@ struct Pool {
     takes_batches: bool,
     /// Whether they also get items that are under no limit, so that they never wait for long.
     has_other_work: bool,
+    /// Whether they also want the items of the next pool, if that has the same queue.
+    overlaps: bool,
 }
 
-/// A backlog that never ends. Its items are under a limit of 4, and may be under one of 3.
+/// A backlog that never ends. Its items are under one limit, and may be under a second one of 3 units.
 #[derive(Debug)]
 struct Stream {
     pool: usize,
-    weight: u32,
+    units: u32,
     priority: i32,
     has_second_limit: bool,
-    channels: u64,
+    channels: usize,
 }
 
 #[derive(Debug)]
 struct Scenario {
     pools: Vec<Pool>,
     streams: Vec<Stream>,
+    /// The first limit, in units.
+    limit: u64,
+    /// The weight of a unit. An item is up to half a unit lighter, so with a large one, there are many different weights.
+    unit: u32,
     /// The stream to which one unit of the first limit is guaranteed.
     owner: Option<usize>,
-    /// Whether the first limit is a rate limit.
     is_rate: bool,
+    /// Whether holds of one unit keep waiting for the first limit.
+    has_holds: bool,
     /// How many each pool has.
     workers: usize,
+}
+
+/// A run of a scenario. The data of an item is its number.
+struct Run<'a> {
+    scenario: &'a Scenario,
+    workers: Workers,
+    /// The stream of each item.
+    streams: Vec<usize>,
+    /// The streams of the items that have yet to start.
+    waiting: BTreeMap<usize, usize>,
+    /// The streams that have started since the warm-up.
+    starts: Vec<usize>,
+    faults: Vec<String>,
 }
 
 impl Scenario {
     fn draw(seed: u64) -> Self {
         let mut draw = dice(seed);
-        let pools = (0..=draw(3)).map(|_| Pool {
-            queue: QUEUES[usize::from(draw(3) == 0)],
-            order: orders()[draw(9).saturating_sub(3) as usize].clone(),
+        let pools = (0..=draw(5)).map(|_| Pool {
+            queue: QUEUES[draw(7).saturating_sub(3) as usize],
+            order: orders()[draw(10).saturating_sub(4) as usize].clone(),
             max_items: [1, 1, 100][draw(3) as usize],
-            takes_batches: draw(8) == 0,
+            takes_batches: draw(12) == 0,
             has_other_work: draw(4) == 0,
+            overlaps: draw(8) == 0,
         });
         let pools: Vec<_> = pools.collect();
-        let streams = (0..2 + draw(3)).map(|_| Stream {
+        let (limit, has_second_limit) = (4 + draw(3), draw(2) == 0);
+        let streams = (0..2 + draw(5)).map(|_| Stream {
             pool: draw(pools.len() as u64) as usize,
-            weight: [1, 1, 2, 3][draw(4) as usize],
+            units: [1, 1, 2, 3, 3][draw(5) as usize],
             priority: (draw(3) == 0).into(),
-            has_second_limit: draw(2) == 0,
-            channels: [1, u64::MAX][draw(2) as usize],
+            has_second_limit: has_second_limit && draw(2) == 0,
+            channels: [1, usize::MAX][draw(2) as usize],
         });
         let streams: Vec<_> = streams.collect();
         let owner = (draw(4) == 0).then(|| draw(streams.len() as u64) as usize);
-        Self { pools, streams, owner, is_rate: draw(4) == 0, workers: 1 + (draw(3) as usize) }
+        let (unit, workers) = ([1, 1, 100][draw(3) as usize], [1, 2, ALWAYS_WAITING, ALWAYS_WAITING][draw(4) as usize]);
+        Self { pools, streams, limit, unit, owner, is_rate: draw(4) == 0, has_holds: draw(6) == 0, workers }
     }
 
-    fn queue_of(&self, stream: usize) -> Selector {
-        Selector::Name(self.pools[self.streams[stream].pool].queue.into())
+    fn pool_of(&self, stream: usize) -> &Pool {
+        &self.pools[self.streams[stream].pool]
     }
 
     fn workers(&self, version: LogVersion) -> Workers {
-        let mut bench = Bench::with_version(version, config());
-        bench.logged.call(CreateQueue { name: QUEUES[1].into(), key_values: None, config: config() });
-        bench.rule_with("db", "pool=db", Limit::new(Some(4), self.is_rate.then_some(100)));
-        bench.rule("api", "api=true", 3);
-        self.owner.into_iter().for_each(|owner| add_share(&mut bench, &format!("tenant={owner}")));
+        let (mut bench, unit) = (Bench::with_version(version, config()), u64::from(self.unit));
+        for name in &QUEUES[1..] {
+            bench.logged.call(CreateQueue { name: (*name).into(), key_values: None, config: config() });
+        }
+        bench.rule_with("db", "pool=db", Limit::new(Some(self.limit * unit), self.is_rate.then_some(100)));
+        bench.rule("api", "api=true", 3 * unit);
+        self.owner.into_iter().for_each(|owner| add_share_of(&mut bench, &format!("tenant={owner}"), unit));
         let requests = self.pools.iter().enumerate().map(|(number, pool)| Dequeue {
             queue: Selector::Name(pool.queue.into()),
             max_items: pool.max_items,
-            lease_ms: Some(60_000),
+            lease_ms: Some(3_600_000),
+            wait_ms: 3_600_000,
             batch: pool.takes_batches.then(|| Box::new(BatchOptions { fill_ms: FILL_MS, key: None })),
-            ..worker(&format!("workers = {number}"), pool.order.clone())
+            ..worker(&format!("workers in [{number}, {}]", number + usize::from(pool.overlaps)), pool.order.clone())
         });
         Workers::new(bench, requests.flat_map(|request| vec![request; self.workers]))
     }
 
-    fn add(&self, workers: &mut Workers, stream: usize, number: u64) {
-        let Stream { pool, weight, priority, has_second_limit, channels } = self.streams[stream];
-        let keys = format!("pool=db api={has_second_limit} workers={pool} tenant={stream} n={}", number % channels);
-        let new =
-            with(item(&keys, &stream.to_string()), |it| (it.weight, it.priority) = (Some(weight), Some(priority)));
-        workers.bench.logged.call(Enqueue { queue: self.queue_of(stream), items: vec![new] });
-        workers.receive();
+    /// The first pool of the side that gets the items of a stream.
+    fn side_of(&self, stream: usize) -> usize {
+        let own = self.pool_of(stream);
+        let is_ranked_with =
+            |pool: &Pool| pool.queue == own.queue && [&pool.order, &own.order] == [&Order::Priority; 2];
+        self.pools.iter().position(is_ranked_with).unwrap_or(self.streams[stream].pool)
+    }
+
+    fn has_overlap(&self, stream: usize) -> bool {
+        self.pools.iter().any(|pool| pool.overlaps && pool.queue == self.pool_of(stream).queue)
     }
 
     /// Whether the order puts another stream first, even without a limit: by its priority, or because its channels are all new.
-    fn is_outranked(&self, stream: &Stream) -> bool {
-        let own = &self.pools[stream.pool];
-        self.streams.iter().any(|other| {
-            let pool = &self.pools[other.pool];
-            match own.order {
-                Order::Priority => {
-                    pool.order == own.order && pool.queue == own.queue && other.priority > stream.priority
-                }
-                Order::LongestIdle => other.pool == stream.pool && other.channels > stream.channels,
-                _ => false,
-            }
+    fn is_outranked(&self, stream: usize) -> bool {
+        let (own, pool) = (&self.streams[stream], self.pool_of(stream));
+        self.streams.iter().enumerate().any(|(number, other)| {
+            let is_compared = self.side_of(number) == self.side_of(stream)
+                || self.has_overlap(stream) && self.pool_of(number).queue == pool.queue;
+            is_compared
+                && (pool.order == Order::Priority && other.priority > own.priority
+                    || pool.order == Order::LongestIdle && other.channels > own.channels)
         })
     }
 
-    /// The streams that have yet to start twice.
-    fn waiting(&self, starts: &[String]) -> Vec<usize> {
-        let has_started = |stream: usize| starts.iter().filter(|start| start.parse() == Ok(stream)).nth(1).is_some();
-        (0..self.streams.len()).filter(|at| !has_started(*at) && !self.is_outranked(&self.streams[*at])).collect()
+    /// Whether the only worker of a stream may always have just got an item of the share when others are served.
+    fn may_be_away(&self, stream: usize) -> bool {
+        self.workers == 1
+            && self.owner.is_some_and(|it| it != stream && self.streams[it].pool == self.streams[stream].pool)
     }
 
-    /// The streams that starve, and the last starts.
-    fn run(&self, version: LogVersion, seed: u64) -> (Vec<usize>, String) {
-        let (mut workers, mut draw, count) = (self.workers(version), dice(!seed), self.streams.len());
-        (0..6 * count).for_each(|number| self.add(&mut workers, number % count, number as u64));
+    /// Whether only the first limit and the order decide when the items of this stream's side start.
+    fn is_plain(&self, stream: usize) -> bool {
+        let is_plain = |other: usize| {
+            !self.streams[other].has_second_limit && !self.pool_of(other).takes_batches && self.owner != Some(other)
+        };
+        self.workers == ALWAYS_WAITING
+            && !self.has_holds
+            && !self.has_overlap(stream)
+            && (0..self.streams.len()).filter(|other| self.side_of(*other) == self.side_of(stream)).all(is_plain)
+    }
+
+    /// What has gone wrong in a run.
+    fn faults(&self, version: LogVersion, seed: u64) -> Vec<String> {
+        let (streams, waiting, starts, faults) = Default::default();
+        let mut run = Run { scenario: self, workers: self.workers(version), streams, waiting, starts, faults };
+        let mut draw = dice(!seed);
+        (0..BACKLOG * self.streams.len()).for_each(|number| run.add(number % self.streams.len()));
         for step in 0..STEPS {
             if step == WARM_UP {
-                workers.starts.clear();
-            } else if step > WARM_UP && self.waiting(&workers.starts).is_empty() {
+                run.starts.clear();
+            } else if step > 2 * WARM_UP && run.starved().is_empty() {
                 break;
             }
-            for (number, pool) in self.pools.iter().enumerate().filter(|(_, pool)| pool.has_other_work) {
-                let items = vec![item(&format!("workers={number} tenant=free"), "")];
-                workers.bench.logged.call(Enqueue { queue: Selector::Name(pool.queue.into()), items });
-                workers.receive();
-            }
-            workers.running.retain(|delivery| !data(delivery).is_empty());
-            if !workers.running.is_empty() {
-                let done = workers.running.remove(draw(workers.running.len().min(2) as u64) as usize);
-                let stream = data(&done).parse().expect("a stream");
-                workers.bench.logged.call(Ack { queue: self.queue_of(stream), items: vec![of(&done)] });
-                workers.receive();
-                self.add(&mut workers, stream, 100 + step);
-            }
-            for ms in [FILL_MS, 10 + draw(20)] {
-                workers.bench.logged.pass(ms);
-                workers.receive();
-            }
+            run.step(&mut draw);
         }
         if seed.is_multiple_of(50) {
-            check_replay_and_restore(&mut workers.bench.logged, seed);
+            check_replay_and_restore(&mut run.workers.bench.logged, seed);
         }
-        (self.waiting(&workers.starts), workers.starts.concat())
+        run.finish()
+    }
+}
+
+impl Run<'_> {
+    fn add(&mut self, stream: usize) {
+        let (number, unit) = (self.streams.len(), self.scenario.unit);
+        let Stream { pool, units, priority, has_second_limit, channels } = self.scenario.streams[stream];
+        let keys = format!("pool=db api={has_second_limit} workers={pool} tenant={stream} n={}", number % channels);
+        let weight = units * unit - (number as u32 * 37) % unit.div_ceil(2);
+        let new =
+            with(item(&keys, &number.to_string()), |it| (it.weight, it.priority) = (Some(weight), Some(priority)));
+        self.streams.push(stream);
+        self.waiting.insert(number, stream);
+        let queue = Selector::Name(self.scenario.pool_of(stream).queue.into());
+        self.workers.bench.logged.call(Enqueue { queue, items: vec![new] });
+        self.workers.receive();
+    }
+
+    fn step(&mut self, draw: &mut impl FnMut(u64) -> u64) {
+        let scenario = self.scenario;
+        for (number, pool) in scenario.pools.iter().enumerate().filter(|(_, pool)| pool.has_other_work) {
+            let items = vec![item(&format!("workers={number} tenant=free"), "")];
+            self.workers.bench.logged.call(Enqueue { queue: Selector::Name(pool.queue.into()), items });
+            self.receive();
+        }
+        if scenario.has_holds && self.workers.waiting_increments() < 3 {
+            let (key_values, amount, (owner, within, costs)) =
+                (kv("pool=db"), scenario.unit.into(), Default::default());
+            self.workers.increment(Increment {
+                key_values,
+                amount,
+                hold_ttl_ms: Some(100),
+                wait_ms: 600_000,
+                owner,
+                within,
+                costs,
+            });
+            self.receive();
+        }
+        let running = &mut self.workers.running;
+        running.retain(|delivery| !data(delivery).is_empty());
+        if !running.is_empty() {
+            let done = running.remove(draw(running.len().min(2) as u64) as usize);
+            let stream = self.streams[data(&done).parse::<usize>().expect("a number")];
+            let queue = Selector::Name(scenario.pool_of(stream).queue.into());
+            self.workers.bench.logged.call(Ack { queue, items: vec![of(&done)] });
+            self.receive();
+        }
+        for ms in [FILL_MS, 10 + draw(20)] {
+            self.workers.bench.logged.pass(ms);
+            self.receive();
+        }
+    }
+
+    /// Checks and replaces the items that have started.
+    fn receive(&mut self) {
+        self.workers.bench.logged.finish_jobs();
+        self.workers.receive();
+        while !self.workers.starts.is_empty() {
+            let Ok(number) = self.workers.starts.remove(0).parse() else { continue };
+            let (scenario, stream) = (self.scenario, self.waiting.remove(&number).expect("it starts once"));
+            let is_better = |other: usize| {
+                let order = &scenario.pool_of(stream).order;
+                scenario.side_of(other) == scenario.side_of(stream)
+                    && (*order == Order::Oldest
+                        || *order == Order::Priority
+                            && scenario.streams[other].priority >= scenario.streams[stream].priority)
+            };
+            let overtaken = self.waiting.range(..number).find(|(_, other)| is_better(**other));
+            if let Some((earlier, _)) = overtaken.filter(|_| scenario.is_plain(stream)) {
+                self.faults.push(format!("item {number} of stream {stream} starts before item {earlier}"));
+            }
+            self.starts.push(stream);
+            self.add(stream);
+        }
+    }
+
+    /// The streams that have yet to start twice.
+    fn starved(&self) -> Vec<usize> {
+        let has_started = |stream: usize| self.starts.iter().filter(|start| **start == stream).nth(1).is_some();
+        (0..self.scenario.streams.len())
+            .filter(|at| !(has_started(*at) || self.scenario.is_outranked(*at) || self.scenario.may_be_away(*at)))
+            .collect()
+    }
+
+    fn finish(mut self) -> Vec<String> {
+        let scenario = self.scenario;
+        self.faults.truncate(1);
+        self.faults.extend(self.starved().iter().map(|stream| format!("stream {stream} starves")));
+        let turns_of = |side| self.starts.iter().filter(|start| scenario.side_of(**start) == side).count();
+        let plain = (0..scenario.streams.len()).filter(|stream| scenario.is_plain(*stream));
+        let turns: Vec<_> = plain.map(|stream| turns_of(scenario.side_of(stream))).collect();
+        if turns.iter().any(|one| turns.iter().any(|other| one.abs_diff(*other) > 2)) {
+            self.faults.push(format!("sides have {turns:?} turns"));
+        }
+        if !self.faults.is_empty() {
+            self.faults.push(self.starts.iter().take(60).map(usize::to_string).collect());
+        }
+        self.faults
     }
 }
 
 #[test]
-fn no_stream_starves() {
+fn streams_start_in_their_turns() {
     let number = |name| std::env::var_os(name).map(|text| text.to_str().expect("text").parse().expect("a number"));
     let first: u64 = number("FIRST_CONTENTION_SEED").unwrap_or(0);
-    let seeds = (first..first + number("CONTENTION_SEEDS").unwrap_or(200)).chain(HAVE_STARVED);
-    let failures = seeds.filter_map(|seed| {
+    let failures = (first..first + number("CONTENTION_SEEDS").unwrap_or(200)).chain(HAVE_FAILED).filter_map(|seed| {
         let scenario = Scenario::draw(seed);
-        let (starved, starts) = scenario.run(LogVersion::NEWEST, seed);
-        (!starved.is_empty()).then(|| format!("seed {seed}: {starved:?} of {scenario:?}: {starts:.40}"))
+        let faults = scenario.faults(LogVersion::NEWEST, seed);
+        (!faults.is_empty()).then(|| format!("seed {seed}: {faults:?} in {scenario:?}"))
     });
     let failures: Vec<_> = failures.collect();
-    assert!(failures.is_empty(), "{} starve:\n{}", failures.len(), failures.join("\n"));
+    assert!(failures.is_empty(), "{} fail:\n{}", failures.len(), failures.join("\n"));
 }
 
 #[test]
-fn the_model_catches_the_starvation_of_an_older_log() {
-    assert!((0..200).any(|seed| !Scenario::draw(seed).run(LogVersion(22), seed).0.is_empty()));
+fn the_model_catches_each_kind_of_fault_in_an_older_log() {
+    let mut missing = vec!["starves", "starts before", "turns"];
+    for seed in 0..200 {
+        let faults = Scenario::draw(seed).faults(LogVersion(22), seed).concat();
+        missing.retain(|kind| !faults.contains(kind));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed has {missing:?}");
 }

@@ -78,9 +78,8 @@ fn a_share_of_a_rate_limit_gets_its_part_of_each_window() {
             workers.bench.logged.pass(10);
             workers.receive();
         }
-        // An increment may get one of each window first.
         let own = workers.starts.iter().filter(|kind| *kind == "own").count();
-        assert!(own >= 36, "{order:?}, {channels} channels, {has_increments}: {own} in {:?}", workers.starts);
+        assert!(own >= 40, "{order:?}, {channels} channels, {has_increments}: {own} in {:?}", workers.starts);
         check_replay_and_restore(&mut workers.bench.logged, channels);
     }
 }
@@ -209,4 +208,73 @@ fn a_share_uses_up_no_turn_of_another_queue() {
     }
     let count = |kind: &str| workers.starts.iter().filter(|start| *start == kind).count();
     assert!(count("own") >= 30 && count("b").min(count("c")) >= 8, "{:?}", workers.starts);
+}
+
+#[test]
+fn the_slot_that_a_share_releases_goes_to_its_next_item_and_not_to_a_waiting_hold() {
+    let mut bench = with_owner_and_borrower(Limit::At(1), Some(1), 1);
+    let mut running = bench.take(worker_of("own", &Order::Priority));
+    bench.apply(Increment { hold_ttl_ms: Some(60_000), ..waiting_increment() }).expect("it waits");
+    for _ in 0..5 {
+        let worker = bench.wait(worker_of("own", &Order::Priority));
+        bench.ack(&running[0]);
+        bench.logged.finish_jobs();
+        let [(waiter, reply)] = <[_; 1]>::try_from(bench.logged.take_resolved()).expect("one slot");
+        assert_eq!(waiter, worker);
+        running = deliveries_of(reply);
+    }
+    bench.ack(&running[0]);
+    bench.logged.finish_jobs();
+    assert_eq!(bench.logged.take_resolved().len(), 1, "without a worker for the share, the hold gets it");
+    check_replay_and_restore(&mut bench.logged, 1);
+}
+
+#[test]
+fn a_heavy_item_goes_ahead_of_waiting_holds_unless_a_running_item_may_need_them() {
+    let mut bench = limited_to(3);
+    let hold = Increment { hold_ttl_ms: Some(1000), ..waiting_increment() };
+    (0..5).for_each(|_| drop(bench.apply(hold.clone()).expect("it may wait")));
+    bench.try_enqueue(vec![with(item("pool=db", "heavy"), |it| it.weight = Some(2)); 2]);
+    let mut workers = Workers::new(bench, [worker_of("own", &Order::Priority)]);
+    for _ in 0..10 {
+        while workers.waiting_increments() < 3 {
+            workers.increment(hold.clone());
+        }
+        let waiting = workers.waiting_increments();
+        workers.bench.logged.pass(1001);
+        workers.receive();
+        assert!(workers.running.is_empty() || workers.starts.len() == 1, "the first one keeps running");
+        if workers.starts.len() == 1 && workers.waiting_increments() == waiting {
+            workers.bench.logged.pass(1001);
+            workers.receive();
+            assert!(workers.waiting_increments() < waiting, "the second one keeps no capacity from holds");
+        }
+    }
+    assert_eq!(workers.starts, ["heavy"]);
+    check_replay_and_restore(&mut workers.bench.logged, 1);
+}
+
+#[test]
+fn reservations_for_other_queues_starve_no_urgent_light_item() {
+    let mut bench = limited_to(0);
+    let streams = [("q", "H", 4, 0), ("q", "u", 1, 100), ("b", "b", 3, 0), ("c", "c", 4, 0), ("d", "d", 3, 0)];
+    for (queue, kind, weight, priority) in streams {
+        if queue != "q" {
+            bench.logged.call(CreateQueue { name: queue.into(), key_values: None, config: config() });
+        }
+        let new = |n| item(&format!("pool=db kind={kind} n={n}"), kind);
+        let items = (0..20).map(|n| with(new(n), |it| (it.weight, it.priority) = (Some(weight), Some(priority))));
+        bench.logged.call(Enqueue { queue: Selector::Name(queue.into()), items: items.collect() });
+    }
+    let queue_of = |kind: &str| Selector::Name(streams.iter().find(|it| it.1 == kind).expect("a kind").0.into());
+    let request = |kind| Dequeue { queue: queue_of(kind), ..worker(&format!("kind = {kind:?}"), Order::Priority) };
+    let mut workers = Workers::new(bench, streams.map(|it| request(it.1)));
+    workers.bench.set_limit("db", 6);
+    for _ in 0..40 {
+        workers.receive();
+        let done = workers.running.remove(0);
+        workers.bench.logged.call(queue::Ack { queue: queue_of(data(&done)), items: vec![of(&done)] });
+    }
+    let starts = workers.starts.concat();
+    assert!(starts.matches('u').count() >= 9 && !starts.contains('H'), "{starts}");
 }

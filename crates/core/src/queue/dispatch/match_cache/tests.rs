@@ -204,7 +204,7 @@ impl World {
                     match_caches: &mut self.match_caches,
                     taint_condition: None,
                 };
-                let (pick, _) = self.pools.first_in_order(&wanted, most, |_| true, context);
+                let (pick, _) = self.pools.first_in_order((&wanted, None), most, |_| true, context);
                 let Some(pick) = pick else {
                     assert!(most < self.members.len(), "a search of all channels says what there is");
                     return;

@@ -1,0 +1,141 @@
+//! The buckets for which items compete. The queue watches the bucket of each share by itself, because there may be capacity for one
+//! share and not for others. But the items of all shares, and those without one, take turns under the *whole* bucket.
+
+use std::sync::Arc;
+
+use willow_model::KeyValues;
+
+use super::{claim::Denied, fairness::NEWCOMER};
+use crate::{
+    Context, WaiterId,
+    limiter::{
+        BucketId, Demand, Limiter,
+        state::{
+            bucket::{pairs, values_of, values_within},
+            rows::LimitRef,
+            target::{AppliedLimit, Target},
+        },
+    },
+};
+
+/// A bucket, with those of its shares.
+#[derive(Clone, Debug)]
+pub(crate) struct WholeBucket {
+    pub(crate) id: BucketId,
+    /// The bucket itself and those of its shares, each with the most for which it can reserve. More would never fit, or not beside what
+    /// other shares use of their guarantees.
+    pub(crate) parts: Arc<[(BucketId, u64)]>,
+    /// What the request counts here.
+    pub(crate) amount: u64,
+    /// Whether its share guarantees that, so that it needs no turn.
+    pub(crate) is_guaranteed: bool,
+}
+
+impl WholeBucket {
+    /// Whether a claim that waits for so much of this bucket takes turns here.
+    pub(crate) fn has(&self, bucket: BucketId, amount: u64) -> bool {
+        self.parts.iter().any(|(part, most)| *part == bucket && amount <= *most)
+    }
+
+    pub(super) fn with_at_most(self, amount: u64) -> Self {
+        Self { parts: self.parts.iter().map(|(part, most)| (*part, amount.min(*most))).collect(), ..self }
+    }
+}
+
+impl Limiter {
+    /// The buckets in which a claim competes, which leaves out those in which a share guarantees it the capacity. None if it would be
+    /// denied, unless the bucket has some capacity, and the claim `would_reserve` its amount there.
+    pub(crate) fn contested_by(
+        &self,
+        (key_values, demand, waiter): (&KeyValues, &Demand, Option<WaiterId>),
+        would_reserve: impl FnOnce(BucketId, u64) -> bool,
+        cx: &mut Context,
+    ) -> Vec<WholeBucket> {
+        let target = self.target_for(key_values, demand, cx.now_ms);
+        cx.work.spend(target.limits.len());
+        if let Some(applied) = self.first_blocking(&target, waiter.unwrap_or(NEWCOMER))
+            && (self.first_full(&target).is_some() || !would_reserve(self.part_id(&target, applied), applied.requested))
+        {
+            return Vec::new();
+        }
+        let buckets = self.enforced(&target).map(|applied| self.whole_bucket_of(&target, applied, cx));
+        // A claim may have begun to wait in its turn, when its share was used up.
+        buckets.filter(|bucket| !bucket.is_guaranteed || waiter.is_some()).collect()
+    }
+
+    /// What would deny a claim, other than a lack of capacity for which it can reserve in one of the `shared` buckets.
+    pub(crate) fn denial_beside(
+        &mut self,
+        shared: &[WholeBucket],
+        (key_values, demand, waiter): (&KeyValues, &Demand, Option<WaiterId>),
+        cx: &mut Context,
+    ) -> Option<Denied> {
+        let target = self.target_for(key_values, demand, cx.now_ms);
+        cx.work.spend(target.limits.len());
+        let is_beside = |applied: &AppliedLimit| {
+            let part = self.part_id(&target, *applied);
+            !shared.iter().any(|bucket| bucket.has(part, applied.requested))
+        };
+        let age = waiter.unwrap_or(NEWCOMER);
+        let applied = self.enforced(&target).filter(|it| !self.allows(&target, *it, age)).find(is_beside)?;
+        Some(self.denial_by(applied, &target, cx))
+    }
+
+    /// The whole bucket to which a watched one belongs.
+    pub(crate) fn whole_bucket_around(&self, id: BucketId, amount: u64, cx: &mut Context) -> Option<WholeBucket> {
+        let bucket = self.buckets.get(self.known_bucket(id)?);
+        let (limit, values) = self.bucket_around(bucket).unwrap_or_else(|| (bucket.limit, bucket.values.to_vec()));
+        Some(self.whole_bucket(limit, &values, amount, cx))
+    }
+
+    /// The limits that can deny a request.
+    pub(super) fn enforced(&self, target: &Target) -> impl Iterator<Item = AppliedLimit> {
+        let can_deny = |it: &AppliedLimit| it.is_in_force && it.requested > 0 && self.rule_set.terms(it.limit).denies();
+        target.limits.iter().copied().filter(can_deny)
+    }
+
+    /// The first limit that has no capacity at all for a request which comes now.
+    pub(super) fn first_full(&self, target: &Target) -> Option<AppliedLimit> {
+        self.enforced(target).find(|applied| !self.allows(target, AppliedLimit { requested: 1, ..*applied }, NEWCOMER))
+    }
+
+    pub(super) fn whole_bucket_of(&self, target: &Target, applied: AppliedLimit, cx: &mut Context) -> WholeBucket {
+        let is_guaranteed = self.rest_of_share(target, applied.limit).is_some_and(|rest| applied.requested <= rest);
+        WholeBucket {
+            is_guaranteed,
+            ..self.whole_bucket(applied.limit, &self.values_under(target, applied), applied.requested, cx)
+        }
+    }
+
+    fn whole_bucket(&self, limit: LimitRef, values: &[u8], amount: u64, cx: &mut Context) -> WholeBucket {
+        let id = self.derive_bucket_id(limit, values);
+        let mut used_of_guarantees = vec![(id, 0)];
+        if let LimitRef::Rule(rule) = limit {
+            for slot in self.rule_set.shares_of(rule) {
+                cx.work.spend(1);
+                let (limit, share) = (LimitRef::Override(slot), self.rule_set.override_(slot));
+                let values = values_within(&self.rule_set.rule(rule).key_values, values, &share.key_values);
+                let used = self.used_at(limit, &values, cx.now_ms).min(share.guarantee.unwrap_or(0).into());
+                used_of_guarantees.push((self.derive_bucket_id(limit, &values), used));
+            }
+        }
+        let (terms, all) = (self.rule_set.terms(limit), used_of_guarantees.iter().map(|(_, used)| used).sum::<u128>());
+        let parts = used_of_guarantees.into_iter().map(|(part, own)| (part, terms.headroom(all - own).max(1)));
+        WholeBucket { id, parts: parts.collect(), amount, is_guaranteed: false }
+    }
+
+    /// The id of the bucket that the queue watches if this limit denies the request.
+    fn part_id(&self, target: &Target, applied: AppliedLimit) -> BucketId {
+        let part = self.share_of(target, applied.limit).unwrap_or(applied);
+        self.derive_bucket_id(part.limit, &self.values_under(target, part))
+    }
+
+    fn values_under(&self, target: &Target, applied: AppliedLimit) -> Vec<u8> {
+        let mut values = Vec::new();
+        match applied.bucket {
+            Some(bucket) => values.extend_from_slice(&self.buckets.get(bucket).values),
+            None => values_of(self.rule_set.pattern(applied.limit), &pairs(&target.key_values), &mut values),
+        }
+        values
+    }
+}

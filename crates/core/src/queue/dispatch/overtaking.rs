@@ -1,0 +1,250 @@
+//! No item starts before it is compared with the [lists](super::blocked_lists) of its buckets. If another channel is [next](super::next_turn):
+//!
+//! ```text
+//!  it is available        ──► it goes first: to this consumer instead, or to one of its own side
+//!  another limit blocks it ──► it moves to the list of that limit, and the channel after it is next
+//!  it lacks capacity      ──► its claim joins the wait queue, so free capacity adds up for it
+//!  none of this is possible ──► the item starts, and the channel has lost a turn. After ten, its claim joins the wait queue
+//! ```
+//! **No channel starves.** Each start under a bucket moves the turns on, or counts against the one channel that stays next. The Limiter
+//! serves every claim in the end. Increments and checks are no items, so they make the next channel reserve.
+
+use willow_model::Id;
+
+use super::{
+    blocked_lists::{are_all_empty, awaited_by, has_others},
+    channel_order::ChannelOrder,
+    denials::{hold_back, may_wait_by_weight},
+    next_turn::{Asker, Entrant, next_in_turn, turn_of},
+    picker::{Picker, wants},
+    sides::{Candidate, Side, first_available, is_available, takers_of},
+    waiting_claims::{claim_of, entry_without_claim, join_wait_queue, join_wait_queue_at, note_denial, note_lost_turn},
+};
+use crate::{
+    Context,
+    cursor::{CursorName, Stop},
+    limiter::{Limiter, PassedWatch, WholeBucket},
+    queue::{
+        Queues,
+        state::{
+            pauses::pause_of,
+            rows::{BlockedBy, Channel},
+        },
+    },
+    table::Slot,
+};
+
+/// The rows for one comparison, however few the entry has left. Otherwise, a busy space would have no turns.
+const COMPARISON_ROWS: usize = 1000;
+/// The most claims of a bucket that are looked at, and the most channels for which no worker waits.
+const LOOKED_AT: usize = 16;
+
+#[derive(Debug)]
+pub(super) enum Verdict {
+    /// Its claim decides.
+    Claim(Start),
+    /// The same consumer tries this channel.
+    Instead(Slot<Channel>),
+    /// Another consumer goes first.
+    Yield(Candidate),
+}
+
+/// What changes if an item starts.
+#[derive(Debug, Default)]
+pub(super) struct Start {
+    moves: Vec<(CursorName, Stop)>,
+    overtaken: Vec<Slot<Channel>>,
+    /// Whether its channel stays in its list. Otherwise, other sides would get all capacity that is left before it is tried again.
+    pub(super) stays_listed: bool,
+}
+
+impl Start {
+    fn overtakes(&mut self, rival: Slot<Channel>, moves: Vec<(CursorName, Stop)>) {
+        self.overtaken.push(rival);
+        self.moves.extend(moves);
+    }
+
+    pub(super) fn note(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) {
+        self.moves.into_iter().for_each(|(name, stop)| queues.cursors.advance(name, stop, cx));
+        for slot in self.overtaken {
+            if let Some(bucket) = awaited_by(queues.channel_row(slot))
+                && note_lost_turn(queues, slot, bucket)
+            {
+                join_wait_queue(queues, slot, bucket, limiter, cx);
+            }
+        }
+    }
+}
+
+/// Decides whether it is the turn of a channel under all its buckets.
+pub(super) fn compare(
+    queues: &mut Queues,
+    entrant: Entrant,
+    picker: &mut Picker<'_>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Verdict {
+    let (slot, mut verdict) = (entrant.channel, Verdict::Claim(Start::default()));
+    if are_all_empty(queues) {
+        return verdict;
+    }
+    let claim = (&queues.counter_of(slot), &queues.demand_of(slot), claim_of(queues, slot));
+    let would_reserve = |bucket, weight| !may_wait_by_weight(queues, slot, (bucket, weight));
+    let buckets = limiter.contested_by(claim, would_reserve, cx);
+    if buckets.is_empty() || pause_of(&queues.channels, &queues.queue_states, slot, cx).is_some() {
+        return verdict;
+    }
+    let outer = cx.work.start_own(COMPARISON_ROWS);
+    for bucket in &buckets {
+        let Verdict::Claim(start) = &mut verdict else { break };
+        if let Some(other) = compare_under(queues, (entrant, picker), (bucket, &buckets), start, limiter, cx) {
+            verdict = other;
+            break;
+        }
+    }
+    cx.work.end_own(outer);
+    verdict
+}
+
+/// `None` if this bucket does not stop the item.
+fn compare_under(
+    queues: &mut Queues,
+    (entrant, picker): (Entrant, &mut Picker<'_>),
+    (bucket, shared): (&WholeBucket, &[WholeBucket]),
+    start: &mut Start,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Option<Verdict> {
+    let Entrant { channel: slot, asker, is_picked } = entrant;
+    let has_waited =
+        queues.channel_row(slot).limit_history.as_ref().is_some_and(|it| it.waiter.is_some() || it.is_owed);
+    while has_others(queues, slot, bucket) && !cx.work.is_spent() {
+        let turn = turn_of(queues, entrant, picker, bucket, cx);
+        start.stays_listed |= turn.has_sides;
+        let Some((rival, side)) = turn.rival.or_else(|| Some((unseen_older(queues, slot, bucket, picker, cx)?, None)))
+        else {
+            start.moves.extend(turn.moves);
+            break;
+        };
+        if bucket.is_guaranteed {
+            break;
+        }
+        let has_capacity = is_available(queues, rival);
+        if has_capacity && side.is_none() && wants(&queues.channels, queues.state(picker.queue), picker, rival) {
+            if is_picked && !has_waited {
+                return Some(Verdict::Instead(rival));
+            }
+        } else if asker != Asker::Newcomer && (has_capacity || side.is_some()) {
+            // Another side may have a better item that is in no list.
+            let first = first_available(queues, side.unwrap_or(Side::Ranked(picker.queue)), cx);
+            match first.filter(|(first, _)| has_capacity || *first != slot) {
+                Some(first) if asker == Asker::Contender && !has_waited => return Some(Verdict::Yield(first)),
+                Some(_) if !has_capacity => {
+                    start.overtakes(rival, turn.moves);
+                    break;
+                }
+                _ => {}
+            }
+        }
+        if move_if_blocked_beside(queues, rival, shared, limiter, cx) {
+            continue;
+        }
+        if !has_capacity && !has_waited && claim_of(queues, rival).is_none() && queues.waiting_claims.has_room_in_turn()
+        {
+            join_wait_queue(queues, rival, awaited_by(queues.channel_row(rival))?, limiter, cx);
+            return Some(Verdict::Claim(Start::default()));
+        }
+        start.overtakes(rival, turn.moves);
+        break;
+    }
+    None
+}
+
+/// Moves a channel out of its list if a pause, or a limit other than the `shared` ones, blocks it. Its claim would be of no use, and it must
+/// not hide the channels behind it.
+fn move_if_blocked_beside(
+    queues: &mut Queues,
+    slot: Slot<Channel>,
+    shared: &[WholeBucket],
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> bool {
+    let blocked_by = pause_of(&queues.channels, &queues.queue_states, slot, cx).map(BlockedBy::Pause).or_else(|| {
+        let demand = queues.demand_of(slot);
+        let denied = limiter.denial_beside(shared, (&queues.counter_of(slot), &demand, claim_of(queues, slot)), cx)?;
+        Some(note_denial(queues, slot, &demand, denied))
+    });
+    blocked_by.map(|blocked_by| hold_back(queues, slot, blocked_by, None, limiter, cx)).is_some()
+}
+
+/// Workers that poll never wait, so nothing shows who wants a heavier channel. Its age stands in for the turn.
+fn unseen_older(
+    queues: &Queues,
+    slot: Slot<Channel>,
+    bucket: &WholeBucket,
+    picker: &Picker<'_>,
+    cx: &mut Context,
+) -> Option<Slot<Channel>> {
+    if picker.dequeue.wait_ms > 0 {
+        return None;
+    }
+    let age = |slot| queues.channel_row(slot).state.pool_entry.map(|entry| ChannelOrder::Oldest.rank(&entry, slot));
+    let of_part = |(part, most): &(Id, u64)| {
+        let (most, sets) = (*most, queues.blocked_sets.closed_by(*part, bucket.amount.saturating_add(1)));
+        sets.take_while(move |(_, set)| matches!(set, BlockedBy::Limit { weight, .. } if *weight <= most))
+    };
+    let sets = bucket.parts.iter().flat_map(of_part).take(LOOKED_AT);
+    let sets = sets.filter_map(|(queue, set)| queues.state(queue).pools.blocked_set(set));
+    let older = |other: &Slot<Channel>| age(*other) < age(slot);
+    let mut others: Vec<_> =
+        sets.flat_map(|set| set.in_order(ChannelOrder::Oldest).take(LOOKED_AT).take_while(older)).collect();
+    cx.work.spend(others.len());
+    others.sort_by_cached_key(|other| age(*other));
+    others.into_iter().take(LOOKED_AT).find(|other| {
+        !wants(&queues.channels, queues.state(picker.queue), picker, *other)
+            && entry_without_claim(queues, *other, cx).is_some()
+            && takers_of(queues, *other, LOOKED_AT, cx).is_empty()
+    })
+}
+
+/// An increment has begun to wait. The next channel goes ahead of it, unless a claim has its turn in that wait queue already.
+pub(super) fn reserve_before_increment(
+    queues: &mut Queues,
+    PassedWatch { bucket, ahead, shared }: &PassedWatch,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let is_owner = |limiter: &Limiter, claim| {
+        let slot = queues.waiting_claims.channel_of(claim).filter(|_| limiter.has_shares());
+        slot.is_some_and(|slot| limiter.is_guaranteed(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms))
+    };
+    let has_position = bucket.parts.iter().any(|(part, _)| {
+        let mut claims = queues.waiting_claims.caused_by(*part).take(LOOKED_AT);
+        claims.any(|claim| limiter.waits_for(claim, *part) && !is_owner(limiter, claim))
+    });
+    if !has_position && let Some(next) = next_to_reserve(queues, (bucket, shared), limiter, cx) {
+        join_wait_queue_at(queues, next.0, (next.1, *ahead), limiter, cx);
+    }
+}
+
+/// The channel whose turn it is, and the bucket that it waits for, if it can reserve. No other limit than the `shared` ones blocks it.
+pub(super) fn next_to_reserve(
+    queues: &mut Queues,
+    (bucket, shared): (&WholeBucket, &[WholeBucket]),
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Option<(Slot<Channel>, Id)> {
+    if queues.consumers.is_empty() || !queues.waiting_claims.has_room_in_turn() {
+        return None;
+    }
+    let (outer, mut next) = (cx.work.start_own(COMPARISON_ROWS), None);
+    while next.is_none()
+        && !cx.work.is_spent()
+        && let Some(slot) = next_in_turn(queues, bucket, cx)
+    {
+        next = Some(slot).filter(|_| !move_if_blocked_beside(queues, slot, shared, limiter, cx));
+    }
+    cx.work.end_own(outer);
+    let slot = next.filter(|slot| claim_of(queues, *slot).is_none())?;
+    Some((slot, awaited_by(queues.channel_row(slot))?))
+}
