@@ -26,6 +26,9 @@ func (t *term) apply(ctx context.Context, object *unstructured.Unstructured, rul
 	rule, entry := t.find(name, rules)
 	if rule != nil && !entry.WasThere && !reflect.DeepEqual(want.rule.KeyValues, rule.KeyValues) {
 		// There is a new object with this name.
+		if err := rules.copies.remove(ctx, rule); err != nil {
+			return verdict{}, err
+		}
 		if err := t.servers.Rules().Delete(ctx, string(rule.ID), willow.IfRevision(rule.Revision)); err != nil {
 			return verdict{}, err
 		}
@@ -132,13 +135,23 @@ func (t *term) overridesOf(ctx context.Context, rule *willow.Rule) ([]willow.Ove
 	if known, isKnown := t.overrides[rule.ID]; isKnown || rule.Overrides == 0 {
 		return known, nil
 	}
+	overrides, err := readOverrides(ctx, t.servers.Rules(), rule)
+	if err == nil {
+		t.overrides[rule.ID] = overrides
+	}
+	return overrides, err
+}
+
+func readOverrides(ctx context.Context, rules willow.Rules, rule *willow.Rule) ([]willow.Override, error) {
 	var overrides []willow.Override
-	for override, err := range t.servers.Rules().Overrides(string(rule.ID)).All(ctx, &willow.Search{Limit: 1000}) {
+	if rule.Overrides == 0 {
+		return nil, nil
+	}
+	for override, err := range rules.Overrides(string(rule.ID)).All(ctx, &willow.Search{Limit: 1000}) {
 		if err != nil {
 			return nil, err
 		}
 		overrides = append(overrides, override)
 	}
-	t.overrides[rule.ID] = overrides
 	return overrides, nil
 }

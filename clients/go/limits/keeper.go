@@ -43,6 +43,8 @@ type keeper struct {
 	cache    cache.Cache
 	events   events.EventRecorder
 	servers  *willow.Client
+	// queue is that of the rollouts.
+	queue string
 	// lock elects the replica.
 	lock willow.KV
 	// namespace is that of the record.

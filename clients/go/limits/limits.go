@@ -29,7 +29,8 @@ var kind = schema.GroupVersionKind{Group: "willow.dev", Version: "v1alpha1", Kin
 type Options struct {
 	// The name of this Kubernetes cluster. It is shown to people who look at the locks of Willow.
 	Cluster string
-	// The queue of the rollouts in Willow. The same grant then covers the locks of both controllers. The default is deployments.
+	// The queue of the rollouts in Willow. The same grant then covers the locks of both controllers. If it is isolated, its space has
+	// the rules, too. The default is deployments.
 	Queue string
 	// Where the ConfigMap willow-limits is, which has the rules that this cluster has made. The default is the namespace of the pod, or
 	// else willow-system.
@@ -38,10 +39,12 @@ type Options struct {
 
 // Add adds the controller to a manager. It begins when the objects are defined in Kubernetes.
 func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
+	queue := cmp.Or(options.Queue, "deployments")
 	return manager.Add(&keeper{
+		queue:   queue,
 		objects: manager.GetClient(), uncached: manager.GetAPIReader(), cache: manager.GetCache(),
 		events: manager.GetEventRecorder("willow-limits"), servers: servers, now: time.Now, woken: make(chan struct{}, 1),
 		namespace: cmp.Or(options.Namespace, pod.Namespace()),
-		lock:      willow.KV{"cluster": options.Cluster, "kind": kind.Kind, "controller": cmp.Or(options.Queue, "deployments")},
+		lock:      willow.KV{"cluster": options.Cluster, "kind": kind.Kind, "controller": queue},
 	})
 }

@@ -41,7 +41,7 @@ func newCluster(t *testing.T, servers *willow.Client) *world {
 	said := events.NewFakeRecorder(100)
 	w := &world{t: t, clock: time.Now(), said: said}
 	w.term = (&keeper{
-		objects: objects, uncached: objects, events: said, servers: servers, namespace: "willow-system", woken: make(chan struct{}, 1),
+		objects: objects, uncached: objects, events: said, servers: servers, queue: "deployments", namespace: "willow-system", woken: make(chan struct{}, 1),
 		now: func() time.Time { return w.clock },
 	}).newTerm(nil)
 	w.restart()

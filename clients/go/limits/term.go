@@ -46,6 +46,8 @@ type term struct {
 	goneSince map[string]time.Time
 	refusals  map[string]refusal
 	usage     usage
+	// space is that of the queue, if it is isolated.
+	space string
 }
 
 // refusal is what Willow has refused.
@@ -91,7 +93,12 @@ func (t *term) look(ctx context.Context, isWoken bool) error {
 	if err != nil {
 		return err
 	}
-	if isWoken || isChanged || !t.now().Before(t.compareAt) {
+	before := t.space
+	if t.space, err = t.isolatedSpace(ctx); err != nil {
+		return err
+	}
+	// The changes that were read are not those of an isolated queue.
+	if isWoken || isChanged || t.space != "" || before != "" || !t.now().Before(t.compareAt) {
 		return t.compare(ctx)
 	}
 	if isMeasured {
@@ -194,6 +201,7 @@ func (t *term) compare(ctx context.Context) (err error) {
 type rules struct {
 	byName map[string]*willow.Rule
 	byID   map[willow.ID]*willow.Rule
+	copies *copies
 }
 
 func (t *term) readRules(ctx context.Context, objects []unstructured.Unstructured) (rules, error) {
@@ -204,10 +212,11 @@ func (t *term) readRules(ctx context.Context, objects []unstructured.Unstructure
 	for name, entry := range t.record.entries {
 		names[name], ids[entry.ID] = true, true
 	}
-	found := rules{map[string]*willow.Rule{}, map[willow.ID]*willow.Rule{}}
+	found := rules{byName: map[string]*willow.Rule{}, byID: map[willow.ID]*willow.Rule{}}
 	if len(names) == 0 {
 		return found, nil
 	}
+	found.copies = t.readCopies(ctx)
 	for rule, err := range t.servers.Rules().All(ctx, &willow.Search{Limit: 1000}) {
 		if err != nil {
 			return found, err
@@ -251,6 +260,12 @@ func (t *term) keepOne(ctx context.Context, object *unstructured.Unstructured, r
 	var refused *willow.Error
 	var taken *takenError
 	switch {
+	case err == nil && verdict.isReady && rules.copies != nil:
+		want, err := wantedBy(object)
+		if err != nil {
+			return verdict, err
+		}
+		return rules.copies.keep(ctx, want, t.queue, verdict), nil
 	case err == nil && verdict.isReady:
 		return verdict, nil
 	case err == nil:
@@ -297,7 +312,7 @@ func (t *term) deleteLeftovers(ctx context.Context, exists map[string]bool, rule
 		return err
 	}
 	for _, name := range due {
-		if err := t.deleteRule(ctx, name, t.record.entries[name], rules.byName[name]); err != nil {
+		if err := t.deleteRule(ctx, name, t.record.entries[name], rules); err != nil {
 			return err
 		}
 	}
@@ -315,11 +330,15 @@ func (t *term) deleteAt(name string) time.Time {
 	return t.goneSince[name].Add(goneFor)
 }
 
-func (t *term) deleteRule(ctx context.Context, name string, entry entry, rule *willow.Rule) error {
-	log := log.FromContext(ctx).WithValues("limit", name)
+func (t *term) deleteRule(ctx context.Context, name string, entry entry, rules rules) error {
+	log, rule := log.FromContext(ctx).WithValues("limit", name), rules.byName[name]
 	if rule != nil && !entry.WasThere && rule.Revision == entry.Revision {
-		err := t.servers.Rules().Delete(ctx, string(rule.ID), willow.IfRevision(entry.Revision))
-		if errors.Is(err, willow.ErrForbidden) {
+		copyErr := rules.copies.remove(ctx, rule)
+		err := copyErr
+		if err == nil {
+			err = t.servers.Rules().Delete(ctx, string(rule.ID), willow.IfRevision(entry.Revision))
+		}
+		if copyErr != nil || errors.Is(err, willow.ErrForbidden) {
 			t.compareNoLaterThan(t.now().Add(refusedFor))
 			log.Error(err, "cannot delete the rule of an object that is gone")
 			return nil
