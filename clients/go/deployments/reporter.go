@@ -232,6 +232,10 @@ func Explain(explanation *willow.ItemExplanation) string {
 	if ahead := explanation.Ahead; ahead != nil && ahead.InQueue > 0 {
 		parts = append(parts, fmt.Sprintf("%d before it", ahead.InQueue))
 	}
+	if len(parts) == 0 && strings.Contains(explanation.Item.Reason, errNotRegained.Error()) {
+		// It is between two tries.
+		return explainReason(willow.Reason{Reason: willow.ReasonNotDue}, explanation.Item)
+	}
 	if len(parts) == 0 {
 		return "its turn comes next"
 	}
