@@ -241,10 +241,24 @@ impl Space {
             self.cx.now_ms = self.cx.now_ms.max(at_ms);
             self.cx.work.spend(timer.cost());
             self.fire(timer);
+            if matches!(timer, Timer::ItemDue(_)) && self.cx.has(Feature::BestItemFirst) {
+                self.fire_items_due(at_ms);
+            }
             self.follow_up();
         }
         let stalled_ms = self.cx.timers.next_ms().map_or(time_ms, |next_ms| next_ms.min(time_ms));
         self.cx.now_ms = self.cx.now_ms.max(stalled_ms);
+    }
+
+    /// Lets items that are due at the same time compete by their priorities. Half of the budget is left to deliver them.
+    fn fire_items_due(&mut self, at_ms: u64) {
+        let kept = self.cx.work.left() / 2;
+        while self.cx.work.left() > kept
+            && let Some(timer) = self.cx.timers.pop_item_due(at_ms)
+        {
+            self.cx.work.spend(timer.cost());
+            self.fire(timer);
+        }
     }
 
     fn fire(&mut self, timer: Timer) {

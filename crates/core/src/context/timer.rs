@@ -102,4 +102,10 @@ impl Timers {
         }
         self.due.pop_first()
     }
+
+    /// The same, but only if that is the due time of an item.
+    pub(crate) fn pop_item_due(&mut self, now_ms: u64) -> Option<Timer> {
+        self.due.first().filter(|(_, timer)| matches!(timer, Timer::ItemDue(_)))?;
+        self.pop_due(now_ms).map(|(_, timer)| timer)
+    }
 }

@@ -1,6 +1,6 @@
 //! Where the time of the log meets that of other clocks.
 
-use crate::{Machine, Outcome, Reply, Space, SpaceNumber};
+use crate::{Feature, Machine, Outcome, Reply, Space, SpaceNumber};
 
 impl Machine {
     /// The first space from `first` on that has items whose `due_at` is not after `wall_ms`. They wait for
@@ -19,6 +19,12 @@ impl Machine {
                 && !space.cx.work.is_spent()
                 && space.queues.release_due_item(wall_ms, &mut space.limiter, &mut space.cx)
             {
+                // Those that are due together compete by their priorities. Half of the budget is left to deliver them.
+                let kept = space.cx.work.left() / 2;
+                while space.cx.has(Feature::BestItemFirst)
+                    && space.cx.work.left() > kept
+                    && space.queues.release_due_item(wall_ms, &mut space.limiter, &mut space.cx)
+                {}
                 // As for a deadline, so that it does not depend on the last command.
                 space.cx.entropy = u128::from(space.cx.revision);
                 space.follow_up();

@@ -18,6 +18,9 @@
 //! blocked, and at most 100 do in each other wait queue. After that, what is given back stays free until there is capacity for
 //! it. So at some time there is capacity for it in every wait queue, and another waiter is the oldest.
 //!
+//! **No capacity stays idle for a slower limit**, such as a monthly quota. Of several limits that block it, a waiter waits for the one with
+//! the longest window, and meanwhile stands in no wait queue with a shorter one, or none. The proof then holds for one length after the other.
+//!
 //! A waiter that wants more than a limit allows at all would block the wait queue for ever. So it stands aside
 //! ([`Line::can_never_fit`](crate::limiter::state::bucket::Line)), and is tried again when the limit changes.
 //!
@@ -103,13 +106,48 @@ impl Limiter {
         }
     }
 
-    /// The limit at which a request has to wait: the first that never allows so much, or else the first that blocks it.
+    /// The limit at which a request has to wait: the first that never allows so much, or else the slowest that blocks it.
     pub(in crate::limiter) fn where_to_wait(&self, target: &Target, age: WaiterId) -> Option<AppliedLimit> {
         let first_blocking = self.first_blocking(target, age)?;
         let never_fits = |applied: &&AppliedLimit| {
             applied.is_in_force && !self.rule_set.terms(applied.limit).could_fit(applied.requested)
         };
-        Some(target.limits.iter().find(never_fits).copied().unwrap_or(first_blocking))
+        let slower = |slowest: AppliedLimit, other: &AppliedLimit| {
+            if self.is_slower(other.limit, slowest.limit) && !self.allows(target, *other, age) {
+                *other
+            } else {
+                slowest
+            }
+        };
+        Some(
+            target
+                .limits
+                .iter()
+                .find(never_fits)
+                .copied()
+                .unwrap_or_else(|| target.limits.iter().fold(first_blocking, slower)),
+        )
+    }
+
+    /// Whether a limit has a longer window than another.
+    fn is_slower(&self, limit: LimitRef, other: LimitRef) -> bool {
+        let window_ms = |limit| self.rule_set.terms(limit).limit.per_ms();
+        !self.ignores_window_lengths && window_ms(limit) > window_ms(other)
+    }
+
+    /// Moves a waiter on if a slower limit has begun to block it. Otherwise, it would notice that only when its own bucket has capacity.
+    pub(crate) fn move_to_slower_limit(&mut self, waiter: WaiterId, cx: &mut Context) {
+        let Some(slot) = self.waiters.slot(&waiter) else { return };
+        let target = self.target_of_waiter(self.waiter(slot), cx.now_ms);
+        cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
+        if let Some(lines) = &self.waiter(slot).lines
+            && let Some(blocked_by) = self.where_to_wait(&target, waiter)
+            && self.is_slower(blocked_by.limit, lines.blocked_by)
+        {
+            self.leave_lines(slot);
+            self.join_lines(slot, cx);
+            self.serve_due(Vec::new(), cx);
+        }
     }
 
     fn enter_lines(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit, cx: &mut Context) {
@@ -122,7 +160,9 @@ impl Limiter {
             self.await_capacity(bucket, cx);
             for applied in target.limits.iter().filter(|applied| applied.limit != blocked_by.limit) {
                 // No request waits for a limit that denies nothing.
-                if applied.is_in_force && applied.requested > 0 && self.rule_set.terms(applied.limit).denies() {
+                let can_deny =
+                    applied.is_in_force && applied.requested > 0 && self.rule_set.terms(applied.limit).denies();
+                if can_deny && !self.is_slower(blocked_by.limit, applied.limit) {
                     let bucket = self.bucket_or_create(*applied, target);
                     self.line(bucket).blocked_elsewhere.insert(id, applied.requested);
                     also_needs.push(applied.limit);

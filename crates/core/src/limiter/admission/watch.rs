@@ -199,11 +199,16 @@ impl Limiter {
             return;
         }
         for (slot, _) in self.competing_in(limits.iter(), cx) {
-            let bucket = self.buckets.get(slot);
-            let id =
-                bucket.line.as_ref().and_then(|line| line.bucket_id).filter(|_| self.rule_set.is_share(bucket.limit));
-            self.watch_events.extend(id.map(WatchEvent::MayBeOwed));
+            self.notify_owner(slot, cx);
         }
+    }
+
+    /// The same for one bucket, if it is that of a share. Also when the share has released something.
+    pub(in crate::limiter) fn notify_owner(&mut self, bucket: Slot<Bucket>, cx: &Context) {
+        let bucket = self.buckets.get(bucket);
+        let is_share = |_: &BucketId| self.rule_set.is_share(bucket.limit) && cx.has(Feature::BestItemFirst);
+        self.watch_events
+            .extend(bucket.line.as_ref().and_then(|line| line.bucket_id).filter(is_share).map(WatchEvent::MayBeOwed));
     }
 
     /// The weights that the bucket of a share is watched for, and that its guarantee covers. None if a claim of the share waits already.

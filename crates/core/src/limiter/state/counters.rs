@@ -201,6 +201,7 @@ impl Limiter {
         };
         // A counter may fall under hundreds of limits.
         cx.work.spend(buckets.len());
+        buckets.iter().for_each(|bucket| self.notify_owner(*bucket, cx));
         let with_line =
             buckets.into_iter().filter(|bucket| self.subtract_from_bucket(*bucket, &demand, is_item)).collect();
         if !is_gone {

@@ -41,6 +41,8 @@ pub(in crate::queue) struct BlockedSets {
     watchers: BTreeMap<(Id, u64), BTreeSet<Slot<QueueRow>>>,
     /// Derived: all sets that a limit blocks, open or closed, by bucket, queue and weight.
     by_bucket: BTreeSet<(Id, Slot<QueueRow>, u64)>,
+    /// Derived: closed sets whose pause has ended. If the only channel of an open set moves within it, the set is created anew.
+    stranded: BTreeSet<(Slot<QueueRow>, BlockedBy)>,
     /// Sets that have just been opened. Empty between applies.
     newly_open: VecDeque<(Slot<QueueRow>, BlockedBy)>,
     /// How often a channel was tried and blocked. Nodes agree only on the difference within an entry.
@@ -66,6 +68,15 @@ impl BlockedSets {
         if let Some(BlockedBy::Limit { bucket, weight }) = blocked_by {
             self.by_bucket.insert((bucket, queue, weight));
         }
+    }
+
+    pub(in crate::queue) fn note_stranded(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy) {
+        self.stranded.insert((queue, blocked_by));
+    }
+
+    /// A set that nothing else would open. Before [`Feature::BestItemFirst`], nothing did.
+    pub(super) fn take_stranded(&mut self, cx: &Context) -> Option<(Slot<QueueRow>, BlockedBy)> {
+        cx.has(Feature::BestItemFirst).then(|| self.stranded.pop_first())?
     }
 
     /// The first queue from `from` on that has a set under this bucket.
@@ -160,6 +171,7 @@ impl BlockedSets {
         if let BlockedBy::Limit { bucket, weight } = blocked_by {
             self.by_bucket.remove(&(bucket, queue, weight));
         }
+        self.stranded.remove(&(queue, blocked_by));
         if state.pools.is_closed(blocked_by) {
             self.unwatch(queue, blocked_by, limiter);
         } else {

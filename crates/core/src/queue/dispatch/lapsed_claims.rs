@@ -1,4 +1,4 @@
-//! A reservation lasts only as long as workers ask for its channel, and shares leave room for it.
+//! A reservation lasts only as long as workers ask for its channel, shares leave room for it, and no other limit begins to block it.
 //!
 //! ```text
 //!  wanted ── a check finds no waiting worker ──► unwanted ── the next check finds none ──► lapsed: the capacity is free for others
@@ -8,11 +8,13 @@
 //! It cannot end as soon as no worker waits, because none does between two polls, or while a long poll is renewed.
 
 use super::{
+    blocked_lists::awaited_by,
     blocked_sets::open_blocked_set,
     consumer_groups::Taker,
+    overtaking::move_if_blocked_beside,
     picker::{Picker, wants},
     sides::find_taker,
-    waiting_claims::is_crowded_out,
+    waiting_claims::{LIMIT_CHANGES_MIN, is_crowded_out},
 };
 use crate::{
     Context, WaiterId,
@@ -35,10 +37,23 @@ pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter,
             lapse(queues, slot, limiter, cx);
         } else {
             queues.waiting_claims.check_again(&mut queues.channels, slot, is_unwanted, cx);
+            check_other_limits(queues, slot, limiter, cx);
         }
         if cx.work.is_spent() {
             return;
         }
+    }
+}
+
+/// A channel that has been passed often enough keeps its claim, or it might never find capacity under all its limits at once.
+fn check_other_limits(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
+    let Some(history) = queues.channel_row(slot).limit_history.as_deref().copied() else { return };
+    let own = limiter.whole_bucket_around(history.bucket, 0, cx).filter(|_| history.changes < LIMIT_CHANGES_MIN);
+    if own.is_some_and(|own| move_if_blocked_beside(queues, slot, &[own], limiter, cx)) {
+        let bucket = awaited_by(queues.channel_row(slot)).unwrap_or(history.bucket);
+        queues.waiting_claims.withdraw(&mut queues.channels, slot, bucket);
+    } else if let Some(claim) = history.waiter {
+        limiter.move_to_slower_limit(claim, cx);
     }
 }
 

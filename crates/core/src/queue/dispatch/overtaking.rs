@@ -162,7 +162,7 @@ fn compare_under(
 
 /// Moves a channel out of its list if a pause, or a limit other than the `shared` ones, blocks it. Its claim would be of no use, and it must
 /// not hide the channels behind it.
-fn move_if_blocked_beside(
+pub(super) fn move_if_blocked_beside(
     queues: &mut Queues,
     slot: Slot<Channel>,
     shared: &[WholeBucket],

@@ -99,6 +99,9 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
             limiter.cancel_claim(claim, cx);
             is_done = false;
         }
+        while let Some((queue, blocked_by)) = queues.blocked_sets.take_stranded(cx) {
+            open_blocked_set(queues, queue, blocked_by, limiter, cx);
+        }
         for (bucket, weight) in limiter.take_buckets_with_capacity(cx) {
             open_sets_of_bucket(queues, (bucket, weight), Slot::MIN, limiter, cx);
             (is_done, has_new_capacity) = (false, true);

@@ -35,7 +35,7 @@ use crate::{
 const WAITING_CLAIMS_MAX: usize = 1000;
 /// How often the blocking limit must change, or a turn be lost, before the claim of a channel waits. Most channels get through without
 /// this, and then each consumer gets the best channel in its own order. A waiting claim comes before that order.
-const LIMIT_CHANGES_MIN: u32 = 10;
+pub(super) const LIMIT_CHANGES_MIN: u32 = 10;
 /// The channels that are owed a delivery, and that a dequeue looks at.
 const OWED_LOOKED_AT: usize = 16;
 /// How often a claim is checked for a worker. It lapses one to two times as long after the last one has left.
@@ -171,6 +171,15 @@ impl WaitingClaims {
         let position = waiter.filter(|_| !has_lapsed && cx.has(Feature::BestItemFirst));
         let owe = |it: &mut LimitHistory| (it.is_owed, it.is_unwanted, it.position) = (true, has_lapsed, position);
         self.change_limit_history(channels, slot, bucket, owe);
+    }
+
+    /// Cancels a claim because another limit blocks it now, which counts as a change.
+    pub(super) fn withdraw(&mut self, channels: &mut Table<Channel>, slot: Slot<Channel>, bucket: Id) {
+        let mut claim = None;
+        self.change_limit_history(channels, slot, bucket, |it| {
+            (claim, it.check_ms, it.changes) = (it.waiter.take(), None, it.changes.saturating_add(1));
+        });
+        self.cancelled.extend(claim);
     }
 
     pub(in crate::queue) fn channel_of(&self, claim: WaiterId) -> Option<Slot<Channel>> {

@@ -151,6 +151,12 @@ impl Queues {
             && pools.is_closed(blocked_by)
         {
             self.blocked_sets.watch(queue, blocked_by, limiter);
+            if let BlockedBy::Pause(pause) = blocked_by
+                && pools.blocked_set(blocked_by).is_some_and(|set| set.len() == 1)
+                && self.queues[queue].pauses.iter().all(|row| row.id != pause)
+            {
+                self.blocked_sets.note_stranded(queue, blocked_by);
+            }
         }
         count_pooled_items(&mut self.channels, &mut self.queue_states, slot);
         self.fair_keys.enter(&self.channels, &mut self.queue_states, slot);

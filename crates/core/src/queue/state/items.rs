@@ -322,8 +322,11 @@ impl Queues {
             }
             Nacked::DeadLetter
         } else {
-            let options = &self.item_row(slot).options;
-            let position = (!options.in_order).then(|| position.unwrap_or(options.retry_position));
+            let item = self.item_row(slot);
+            let stays_in_front =
+                position == Some(Position::Front) && item.is_in_front() && cx.has(Feature::BestItemFirst);
+            let keeps_position = item.options.in_order || stays_in_front;
+            let position = (!keeps_position).then(|| position.unwrap_or(item.options.retry_position));
             self.put_into_list(slot, position, delay_ms, cx);
             Nacked::Retry { delay_ms }
         };

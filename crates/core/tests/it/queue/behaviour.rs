@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use willow_core::{
-    Command, Outcome,
+    Command, LogVersion, Outcome,
     queue::{
         self, Backoff, DeleteChannel, Delivery, Dequeue, Enqueue, Extend, How, ItemOptions, Nack, Nacked, NewItem,
         Order, PauseKind, Position, QueryItems, QueueConfig, Reason, Redrive, Redriven, Removed, Toleration,
@@ -375,4 +375,28 @@ fn a_thousand_items_of_a_batch_answer_one_by_one() {
     assert!(matches!(Bench::error(bench.apply(too_many)), queue::Error::OutOfBounds { .. }));
     let drained = drain(&mut bench, &dequeue("", 1, 0), 2);
     assert_eq!(drained, ["x", "x"]);
+}
+
+#[test]
+fn the_last_channel_of_an_ended_pause_is_still_delivered_after_a_change() {
+    for version in [LogVersion::NEWEST, LogVersion(22)] {
+        let mut bench = Bench::with_version(version, config());
+        bench.pause(Some("g = 0"), PauseKind::Dequeue);
+        bench.try_enqueue((0..5).map(|n| item(&format!("g=0 n={n}"), "early")).collect());
+        assert!(bench.take(dequeue("", 1, 0)).is_empty());
+        bench.resume(Some("g = 0"));
+        assert_eq!(bench.take(dequeue("", 4, 0)).len(), 4);
+        bench.enqueue(with(item("g=0 n=4", "urgent"), |options| options.priority = Some(1)));
+        if version < LogVersion::NEWEST {
+            assert!(bench.take(dequeue("", 2, 0)).is_empty(), "an older log keeps its behaviour");
+            check_replay_and_restore(&mut bench.logged, 1);
+            bench
+                .apply(willow_core::machine::Command::RaiseVersion { to: LogVersion::NEWEST })
+                .expect("a newer version");
+            // Any command of the space brings it back.
+            bench.take(dequeue("g = 1", 1, 0));
+        }
+        assert_eq!(bench.take(dequeue("", 2, 0)).len(), 2, "{version:?}");
+        check_replay_and_restore(&mut bench.logged, 2);
+    }
 }

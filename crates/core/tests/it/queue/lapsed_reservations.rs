@@ -1,13 +1,14 @@
-//! Capacity is reserved for an item only as long as workers ask for it.
+//! Capacity is reserved for an item only as long as workers ask for it, and no other limit holds it back for long.
 
 use willow_core::{
     LogVersion,
+    limiter::{Increment, Limit},
     queue::{Delivery, Dequeue, Order},
 };
 
 use super::contention::orders;
 use crate::support::{
-    check_replay_and_restore,
+    check_replay_and_restore, kv,
     queue::{Bench, config, data, dequeue, item, with},
 };
 
@@ -110,4 +111,40 @@ fn a_reservation_of_an_older_log_lapses_after_the_upgrade() {
     pass(&mut bench, GRACE_MS);
     assert_eq!(bench.take(light).len(), 1);
     check_replay_and_restore(&mut bench.logged, 4);
+}
+
+fn increment(key_values: &str, amount: u64, wait_ms: u64) -> Increment {
+    let (owner, within, costs) = Default::default();
+    Increment { key_values: kv(key_values), amount, hold_ttl_ms: Some(WAIT_MS), wait_ms, owner, within, costs }
+}
+
+#[test]
+fn a_reservation_ends_when_another_limit_begins_to_block_its_item() {
+    for per_ms in [None, Some(WAIT_MS)] {
+        let (mut bench, _) = with_heavy_items(LogVersion::NEWEST, [20]);
+        bench.rule_with("tenants", "tenant=h", Limit::new(Some(20), per_ms));
+        bench.wait(request(r#"kind = "heavy""#, &Order::Priority, WAIT_MS));
+        bench.wait(request(r#"kind = "light""#, &Order::Priority, WAIT_MS));
+        pass(&mut bench, GRACE_MS);
+        assert_eq!(started(&mut bench), [""; 0]);
+        bench.apply(increment("tenant=h", 1, 0)).expect("one may overtake");
+        pass(&mut bench, 11_000);
+        assert_eq!(started(&mut bench), ["light"], "{per_ms:?}");
+        check_replay_and_restore(&mut bench.logged, 5);
+    }
+}
+
+#[test]
+fn a_waiter_whose_quota_is_spent_keeps_no_capacity_under_a_faster_limit() {
+    let starts = |version| {
+        let mut bench = Bench::with_version(version, config());
+        bench.rule("db", "pool=db", 1);
+        bench.rule_with("quota", "tenant=h", Limit::new(Some(1), Some(WAIT_MS)));
+        bench.apply(increment("tenant=h", 1, 0)).expect("it spends the quota");
+        bench.apply(increment("pool=db tenant=h", 1, 60_000)).expect("it waits");
+        bench.try_enqueue(vec![item("pool=db tenant=l", "light"); 150]);
+        let starts = (0..150).take_while(|_| bench.take(dequeue("", 1, 0)).pop().inspect(|it| bench.ack(it)).is_some());
+        starts.count()
+    };
+    assert_eq!([LogVersion::NEWEST, LogVersion(22)].map(starts), [150, 100]);
 }

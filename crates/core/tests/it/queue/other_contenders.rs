@@ -278,3 +278,33 @@ fn reservations_for_other_queues_starve_no_urgent_light_item() {
     let starts = workers.starts.concat();
     assert!(starts.matches('u').count() >= 9 && !starts.contains('H'), "{starts}");
 }
+
+#[test]
+fn items_that_become_due_together_start_by_priority() {
+    let mut workers = Workers::new(limited_to(1), [worker("", Order::Priority)]);
+    let new = |priority: i32| {
+        let new =
+            with(item(&format!("pool=db n={priority}"), &priority.to_string()), |it| it.priority = Some(priority));
+        queue::NewItem { delay_ms: 100, ..new }
+    };
+    workers.bench.try_enqueue([1, 3, 9, 2].map(new).into());
+    workers.bench.logged.pass(101);
+    workers.receive();
+    assert_eq!(workers.starts, ["9"]);
+}
+
+#[test]
+fn no_borrower_takes_the_slot_that_brings_a_heavy_item_within_its_guarantee() {
+    let mut bench = limited_to(2);
+    add_share_of(&mut bench, "kind=own", 2);
+    bench.try_enqueue(vec![item("pool=db kind=own n=0", "own"), item("pool=db kind=b", "b")]);
+    let running = bench.take(Dequeue { max_items: 2, ..worker_of("own", &Order::Priority) });
+    bench.enqueue(item("pool=db kind=b", "b"));
+    bench.enqueue(with(item("pool=db kind=own n=1", "heavy"), |it| it.weight = Some(2)));
+    let mut workers = Workers::new(bench, [worker_of("own", &Order::Priority)]);
+    for done in &running {
+        workers.bench.ack(done);
+        workers.receive();
+    }
+    assert_eq!(workers.starts, ["heavy"]);
+}
