@@ -90,6 +90,10 @@ func (d *delivery[T]) end(failures int, now time.Time) (ended settlement[T], add
 		ended.Action = willow.SettleActionRelease
 	case failures == d.failures+d.attempt || d.reason != "":
 		ended.Action, ended.Delay, ended.Reason = willow.SettleActionNack, &after, d.reason
+		if d.isRefunded {
+			// Nothing has started, so an item that an operator has moved to the front stays there.
+			ended.Position = willow.PositionFront
+		}
 	case failures == d.failures:
 		ended.AgainIn = &after
 	default:

@@ -33,10 +33,7 @@ var errOvertakes = errors.New("an earlier rollout waits for the same slot")
 
 // checkAhead fails if a start has taken the last capacity of a limit from a waiting item that seems to be before it.
 func (r *rollouts) checkAhead(ctx context.Context, start *willow.ItemInfo, read time.Time) error {
-	key := [...]string{string(start.ID), "has returned"}
-	stored, _ := r.written.Get(key)
-	returns, _ := stored.(int)
-	if returns >= mostReturns {
+	if r.hasReturnedEnough(start) {
 		return nil
 	}
 	full, err := r.filledBy(ctx, start)
@@ -56,14 +53,31 @@ func (r *rollouts) checkAhead(ctx context.Context, start *willow.ItemInfo, read 
 			return !mayStart
 		})
 		if hasRequest {
-			r.written.Set(key, returns+1, turnLease)
-			return errOvertakes
+			return r.returnItem(start)
 		}
 		if len(ahead) == 0 {
 			break
 		}
 	}
 	return nil
+}
+
+func returnsKey(item willow.ID) [2]string { return [...]string{string(item), "has returned"} }
+
+func (r *rollouts) returnsOf(start *willow.ItemInfo) int {
+	stored, _ := r.written.Get(returnsKey(start.ID))
+	returns, _ := stored.(int)
+	return returns
+}
+
+func (r *rollouts) hasReturnedEnough(start *willow.ItemInfo) bool {
+	return r.returnsOf(start) >= mostReturns
+}
+
+// returnItem counts that a start lets Willow decide again.
+func (r *rollouts) returnItem(start *willow.ItemInfo) error {
+	r.written.Set(returnsKey(start.ID), r.returnsOf(start)+1, turnLease)
+	return errOvertakes
 }
 
 // A ruleBucket is a bucket, and the rule that has it.

@@ -250,6 +250,10 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		r.items.Yield(request)
 	}
 	if errors.Is(err, errNotRegained) {
+		// After its delay, it competes anew.
+		if item, hasIt := r.items.Item(request); hasIt {
+			r.written.Delete(returnsKey(item.Item))
+		}
 		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
 	if processRefusals.say(ctx, err) {

@@ -58,7 +58,7 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	if err := r.leaveRoom(ctx, start, start, running); err != nil {
 		return err
 	}
-	if err := r.checkOrder(ctx, start, read, running); err != nil {
+	if err := r.checkOrder(ctx, start, running, compareEvery); err != nil {
 		return err
 	}
 	return r.checkAhead(ctx, start, read)
