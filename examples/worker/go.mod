@@ -2,6 +2,6 @@ module github.com/willow-project/willow/examples/worker
 
 go 1.26
 
-require github.com/willow-project/willow/clients/go v0.0.0-20270103034129-f78dee154ce7
+require github.com/willow-project/willow/clients/go v0.0.0-20270103043149-7add1e94f1f9
 
 replace github.com/willow-project/willow/clients/go => ../../clients/go
