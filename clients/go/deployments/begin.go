@@ -107,11 +107,15 @@ func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.
 	if err := r.restores.admit(ctx, object); err != nil {
 		return err
 	}
-	if err := r.checkRoom(ctx, item.Item); err != nil {
+	running, err := r.checkRoom(ctx, item.Item)
+	if err != nil {
 		return err
 	}
 	slot.version = waitingVersion(r.kind, object)
-	return slot.renew(ctx, r.queue, item)
+	if err := slot.renew(ctx, r.queue, item); err != nil {
+		return err
+	}
+	return r.checkRoomAgain(ctx, item.Item, running)
 }
 
 // warnOfStart records an event, because whatever refuses the start of a rollout may refuse its annotation, too.

@@ -217,7 +217,8 @@ func TestRunningRolloutsDoNotWaitForTheRecord(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	go r.surveyUntilDone(ctx)
-	if !r.isSurveyed(ctx, patience) || !errors.Is(r.checkRoom(ctx, "item"), errTooEarly) {
+	isSurveyed := r.isSurveyed(ctx, patience)
+	if _, err := r.checkRoom(ctx, "item"); !isSurveyed || !errors.Is(err, errTooEarly) {
 		t.Error("they do not regain their slots, or others start too early")
 	}
 }

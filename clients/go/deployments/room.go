@@ -37,31 +37,43 @@ func (r *rollouts) kinds() []*rollouts {
 }
 
 // checkRoom fails if a start, which has this item, would exceed a limit together with the rollouts that run without a slot, or
-// with the starts that are before it.
-func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
+// with the starts that are before it. It returns those rollouts.
+func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) ([]willow.ItemInfo, error) {
 	for _, kind := range r.kinds() {
 		// A kind that cannot list its objects must not stop the others for ever.
 		isReady := kind.isSurveyed(ctx, compareEvery) && !kind.isLossUnknown.Load()
 		if !isReady && time.Since(kind.added) < roundTimeout || kind.isRegaining() {
-			return errTooEarly
+			return nil, errTooEarly
 		}
 	}
 	running, err := r.runningWithoutSlots(ctx)
 	if err != nil {
-		return err
+		return nil, err
+	}
+	start, err := r.queue.GetItem(ctx, item)
+	if err != nil {
+		return nil, err
+	}
+	read := time.Now()
+	if err := r.leaveRoom(ctx, start, start, running); err != nil {
+		return nil, err
+	}
+	if err := r.checkOrder(ctx, start, running, compareEvery); err != nil {
+		return nil, err
+	}
+	return running, r.checkAhead(ctx, start, read)
+}
+
+// checkRoomAgain follows the claim of a start, which an earlier one may have left out of its count until then.
+func (r *rollouts) checkRoomAgain(ctx context.Context, item willow.ID, running []willow.ItemInfo) error {
+	if len(running) == 0 {
+		return nil
 	}
 	start, err := r.queue.GetItem(ctx, item)
 	if err != nil {
 		return err
 	}
-	read := time.Now()
-	if err := r.leaveRoom(ctx, start, start, running); err != nil {
-		return err
-	}
-	if err := r.checkOrder(ctx, start, running, compareEvery); err != nil {
-		return err
-	}
-	return r.checkAhead(ctx, start, read)
+	return r.leaveRoom(ctx, start, start, running)
 }
 
 // isBefore reports whether an item that was just read has a higher priority than a start, or the same and a greater age.
@@ -86,6 +98,10 @@ func (r *rollouts) leaveRoom(ctx context.Context, start, inFlight *willow.ItemIn
 	if err != nil {
 		return err
 	}
+	later, err := r.laterStarts(ctx, inFlight.ID)
+	if err != nil {
+		return err
+	}
 	explanation, err := r.explainLimits(ctx, start)
 	switch {
 	case !grant.Allowed || errors.Is(err, willow.ErrForbidden):
@@ -94,6 +110,9 @@ func (r *rollouts) leaveRoom(ctx context.Context, start, inFlight *willow.ItemIn
 		return err
 	case explanation.Truncated:
 		return fmt.Errorf("%w: %s, and too many rules apply to tell which they share", errNotRegained, r.nameFor(start, others[0]))
+	}
+	if later, err = r.stillLater(ctx, inFlight.ID, later); err != nil {
+		return err
 	}
 	for _, rule := range explanation.Rules {
 		for _, limit := range rule.Limits {
@@ -105,6 +124,11 @@ func (r *rollouts) leaveRoom(ctx context.Context, start, inFlight *willow.ItemIn
 			}
 			if !mayCountIn(limit.Bucket, *inFlight) {
 				limit.Used += limit.Requested
+			}
+			for _, other := range later {
+				if mustCountIn(limit.Bucket, other) {
+					limit.Used -= min(limit.Used, limit.Requested)
+				}
 			}
 			sharing := slices.DeleteFunc(slices.Clone(others), func(other willow.ItemInfo) bool { return !mayCountIn(limit.Bucket, other) })
 			if len(sharing) > 0 && limit.Used+uint64(len(sharing))*limit.Requested > uint64(limit.Limit) {
@@ -178,6 +202,16 @@ func mayCountIn(bucket willow.KV, item willow.ItemInfo) bool {
 		}
 	}
 	return true
+}
+
+// mustCountIn is true if an item of this queue has all keys of a bucket, and their values.
+func mustCountIn(bucket willow.KV, item willow.ItemInfo) bool {
+	for key := range bucket {
+		if _, has := item.KeyValues[key]; !has && key != "_willow_queue_name" {
+			return false
+		}
+	}
+	return mayCountIn(bucket, item)
 }
 
 // mayRun reports whether the object of an item may be rolling out. If another process controls it, its item counts for as long as that

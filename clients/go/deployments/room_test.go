@@ -56,7 +56,8 @@ func tryStart(t *testing.T, r *rollouts, namespace string) error {
 	jobs.restores = &restores{rollouts: jobs, cluster: "main"}
 	allKinds.Store(r, true)
 	defer allKinds.Delete(r)
-	return jobs.checkRoom(t.Context(), item.Item)
+	_, err = jobs.checkRoom(t.Context(), item.Item)
+	return err
 }
 
 func TestAStartLeavesRoomForARolloutWithoutItsSlot(t *testing.T) {
