@@ -155,11 +155,12 @@ impl Limiter {
             let terms = self.rule_set.terms(applied.limit);
             let running = applied.bucket.map_or(0, |slot| self.buckets.get(slot).used_by_items);
             let most = terms.headroom(running.into()).max(applied.requested);
-            let bucket = if terms.limit.per_ms().is_some() { bucket } else { bucket.with_at_most(most) };
-            if bucket.parts.iter().any(|(part, _)| self.known_bucket(*part).is_some_and(|slot| self.is_watched(slot))) {
-                watched.push(bucket.clone());
-            }
-            shared.push(bucket);
+            let capped = |it: WholeBucket| if terms.limit.per_ms().is_some() { it } else { it.with_at_most(most) };
+            let is_watched =
+                |(part, _): &(BucketId, u64)| self.known_bucket(*part).is_some_and(|it| self.is_watched(it));
+            shared.push(capped(bucket));
+            let own = self.guaranteed_part(&target, applied).map(capped);
+            watched.extend(shared.last().cloned().into_iter().chain(own).filter(|it| it.parts.iter().any(is_watched)));
         }
         for bucket in watched {
             let ahead = cx.new_waiter_without_caller();

@@ -43,7 +43,7 @@ impl WholeBucket {
 }
 
 impl Limiter {
-    /// The buckets in which a claim competes, which leaves out those in which a share guarantees it the capacity. None if it would be
+    /// The buckets in which a claim competes. Within the guarantee of its share, it does so only with that share. None if it would be
     /// denied, unless the bucket has some capacity, and the claim `would_reserve` its amount there.
     pub(crate) fn contested_by(
         &self,
@@ -56,11 +56,25 @@ impl Limiter {
         if let Some(applied) = self.first_blocking(&target, waiter.unwrap_or(NEWCOMER))
             && (self.first_full(&target).is_some() || !would_reserve(self.part_id(&target, applied), applied.requested))
         {
-            return Vec::new();
+            // Within its guarantee, it is about to reserve, which it must do in its turn, too.
+            let is_within = self.rest_of_share(&target, applied.limit).is_some_and(|rest| applied.requested <= rest);
+            return self.guaranteed_part(&target, applied).filter(|_| is_within).into_iter().collect();
         }
-        let buckets = self.enforced(&target).map(|applied| self.whole_bucket_of(&target, applied, cx));
-        // A claim may have begun to wait in its turn, when its share was used up.
-        buckets.filter(|bucket| !bucket.is_guaranteed || waiter.is_some()).collect()
+        let mut buckets = Vec::new();
+        for applied in self.enforced(&target) {
+            let whole = self.whole_bucket_of(&target, applied, cx);
+            buckets.extend(whole.is_guaranteed.then(|| self.guaranteed_part(&target, applied)).flatten());
+            // A claim may have begun to wait in its turn, when its share was used up.
+            buckets.extend(Some(whole).filter(|whole| !whole.is_guaranteed || waiter.is_some()));
+        }
+        buckets
+    }
+
+    /// The guarantee of a request's share, as a bucket by itself. Only the work of this share takes turns under it.
+    pub(super) fn guaranteed_part(&self, target: &Target, applied: AppliedLimit) -> Option<WholeBucket> {
+        let LimitRef::Override(share) = self.share_of(target, applied.limit)?.limit else { return None };
+        let (id, guarantee) = (self.part_id(target, applied), self.rule_set.override_(share).guarantee?);
+        Some(WholeBucket { id, parts: [(id, guarantee)].into(), amount: applied.requested, is_guaranteed: false })
     }
 
     /// What would deny a claim, other than a lack of capacity for which it can reserve in one of the `shared` buckets.

@@ -84,26 +84,22 @@ pub(super) fn compare(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Verdict {
-    let (slot, mut verdict) = (entrant.channel, Verdict::Claim(Start::default()));
+    let (slot, mut start) = (entrant.channel, Start::default());
     if are_all_empty(queues) {
-        return verdict;
+        return Verdict::Claim(start);
     }
     let claim = (&queues.counter_of(slot), &queues.demand_of(slot), claim_of(queues, slot));
     let would_reserve = |bucket, weight| !may_wait_by_weight(queues, slot, (bucket, weight));
     let buckets = limiter.contested_by(claim, would_reserve, cx);
     if buckets.is_empty() || pause_of(&queues.channels, &queues.queue_states, slot, cx).is_some() {
-        return verdict;
+        return Verdict::Claim(start);
     }
     let outer = cx.work.start_own(COMPARISON_ROWS);
-    for bucket in &buckets {
-        let Verdict::Claim(start) = &mut verdict else { break };
-        if let Some(other) = compare_under(queues, (entrant, picker), (bucket, &buckets), start, limiter, cx) {
-            verdict = other;
-            break;
-        }
-    }
+    let stopped = buckets
+        .iter()
+        .find_map(|bucket| compare_under(queues, (entrant, picker), (bucket, &buckets), &mut start, limiter, cx));
     cx.work.end_own(outer);
-    verdict
+    stopped.unwrap_or(Verdict::Claim(start))
 }
 
 /// `None` if this bucket does not stop the item.

@@ -57,8 +57,10 @@ struct Scenario {
     limit: u64,
     /// The weight of a unit. An item is up to half a unit lighter, so with a large one, there are many different weights.
     unit: u32,
-    /// The stream to which one unit of the first limit is guaranteed.
-    owner: Option<usize>,
+    /// The streams that have a share of the first limit together.
+    owners: Vec<usize>,
+    /// Its guarantee, in units.
+    guarantee: u64,
     is_rate: bool,
     /// Whether holds of one unit keep waiting for the first limit.
     has_holds: bool,
@@ -102,7 +104,10 @@ impl Scenario {
         let streams: Vec<_> = streams.collect();
         let owner = (draw(4) == 0).then(|| draw(streams.len() as u64) as usize);
         let (unit, workers) = ([1, 1, 100][draw(3) as usize], [1, 2, ALWAYS_WAITING, ALWAYS_WAITING][draw(4) as usize]);
-        Self { pools, streams, limit, unit, owner, is_rate: draw(4) == 0, has_holds: draw(6) == 0, workers }
+        let (is_rate, has_holds) = (draw(4) == 0, draw(6) == 0);
+        let is_owner = |stream: &usize| owner.is_some_and(|owner| owner == *stream || draw(2) == 0);
+        let owners = (0..streams.len()).filter(is_owner).collect();
+        Self { pools, streams, limit, unit, owners, guarantee: 1 + draw(limit - 3), is_rate, has_holds, workers }
     }
 
     fn pool_of(&self, stream: usize) -> &Pool {
@@ -116,7 +121,9 @@ impl Scenario {
         }
         bench.rule_with("db", "pool=db", Limit::new(Some(self.limit * unit), self.is_rate.then_some(100)));
         bench.rule("api", "api=true", 3 * unit);
-        self.owner.into_iter().for_each(|owner| add_share_of(&mut bench, &format!("tenant={owner}"), unit));
+        if !self.owners.is_empty() {
+            add_share_of(&mut bench, "own=true", self.guarantee * unit);
+        }
         let requests = self.pools.iter().enumerate().map(|(number, pool)| Dequeue {
             queue: Selector::Name(pool.queue.into()),
             max_items: pool.max_items,
@@ -154,14 +161,14 @@ impl Scenario {
 
     /// Whether the only worker of a stream may always have just got an item of the share when others are served.
     fn may_be_away(&self, stream: usize) -> bool {
-        self.workers == 1
-            && self.owner.is_some_and(|it| it != stream && self.streams[it].pool == self.streams[stream].pool)
+        let has_same_pool = |owner: &usize| *owner != stream && self.streams[*owner].pool == self.streams[stream].pool;
+        self.workers == 1 && self.owners.iter().any(has_same_pool)
     }
 
     /// Whether only the first limit and the order decide when the items of this stream's side start.
     fn is_plain(&self, stream: usize) -> bool {
         let is_plain = |other: usize| {
-            !self.streams[other].has_second_limit && !self.pool_of(other).takes_batches && self.owner != Some(other)
+            !self.streams[other].has_second_limit && !self.pool_of(other).takes_batches && !self.owners.contains(&other)
         };
         self.workers == ALWAYS_WAITING
             && !self.has_holds
@@ -194,7 +201,9 @@ impl Run<'_> {
     fn add(&mut self, stream: usize) {
         let (number, unit) = (self.streams.len(), self.scenario.unit);
         let Stream { pool, units, priority, has_second_limit, channels } = self.scenario.streams[stream];
-        let keys = format!("pool=db api={has_second_limit} workers={pool} tenant={stream} n={}", number % channels);
+        let own = self.scenario.owners.contains(&stream);
+        let keys =
+            format!("pool=db own={own} api={has_second_limit} workers={pool} tenant={stream} n={}", number % channels);
         let weight = units * unit - (number as u32 * 37) % unit.div_ceil(2);
         let new =
             with(item(&keys, &number.to_string()), |it| (it.weight, it.priority) = (Some(weight), Some(priority)));

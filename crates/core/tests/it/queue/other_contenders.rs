@@ -308,3 +308,44 @@ fn no_borrower_takes_the_slot_that_brings_a_heavy_item_within_its_guarantee() {
     }
     assert_eq!(workers.starts, ["heavy"]);
 }
+
+#[test]
+fn the_work_of_a_share_takes_turns_within_its_guarantee() {
+    for (weight, guarantee) in [(1, 1), (1, 2), (2, 2)] {
+        let mut bench = with_owner_and_borrower(Limit::At(guarantee), Some(guarantee), 1);
+        bench.logged.call(CreateQueue { name: "third".into(), key_values: None, config: config() });
+        let queue = |kind: &str| if kind == "T" { Selector::Name("third".into()) } else { queue_of(kind) };
+        let items = vec![with(item("pool=db kind=own", "T"), |it| it.weight = Some(weight)); 50];
+        bench.logged.call(Enqueue { queue: queue("T"), items });
+        let request = |kind| Dequeue { queue: queue(kind), ..worker_of(kind, &Order::Priority) };
+        let mut workers = Workers::new(bench, ["b", "own", "T"].map(request));
+        for _ in 0..40 {
+            let done = workers.running.remove(0);
+            workers.bench.logged.call(queue::Ack { queue: queue(data(&done)), items: vec![of(&done)] });
+            workers.receive();
+        }
+        let count = |kind: &str| workers.starts.iter().filter(|start| *start == kind).count();
+        assert!(count("own").min(count("T")) >= 12, "weight {weight} of {guarantee}: {:?}", workers.starts);
+    }
+}
+
+#[test]
+fn the_items_of_a_share_keep_a_position_among_its_holds() {
+    let mut bench = with_owner_and_borrower(Limit::At(1), Some(1), 1);
+    let hold = Increment { key_values: kv("pool=db kind=own"), hold_ttl_ms: Some(1000), ..waiting_increment() };
+    bench.apply(hold.clone()).expect("it has capacity");
+    bench.apply(hold.clone()).expect("it waits");
+    let mut workers = Workers::new(bench, ["b", "own"].map(|kind| worker_of(kind, &Order::Priority)));
+    for _ in 0..30 {
+        while workers.waiting_increments() < 2 {
+            workers.increment(hold.clone());
+        }
+        for done in std::mem::take(&mut workers.running) {
+            workers.bench.logged.call(queue::Ack { queue: queue_of(data(&done)), items: vec![of(&done)] });
+        }
+        workers.bench.logged.pass(1001);
+        workers.bench.logged.finish_jobs();
+        workers.receive();
+    }
+    assert!(workers.starts.iter().filter(|start| *start == "own").count() >= 7, "{:?}", workers.starts);
+}
