@@ -230,15 +230,19 @@ fn capacity_that_is_reserved_for_a_heavy_item_is_explained() {
     for (job, weight) in [("job=first", "1"), ("job=heavy", "3"), ("job=light", "1")] {
         willow.ok(&["item", "enqueue", "q", "tenant=a", job, "--weight", weight]);
     }
-    willow.ok(&["item", "dequeue", "q", "--max-items", "3", "--lease", "1h"]);
+    let taken = willow.ok(&["item", "dequeue", "q", "--max-items", "3", "--lease", "1h", "--output", "json"]);
+    let taken: serde_json::Value = serde_json::from_str(&taken).unwrap();
     let reserved = "the rest is reserved for an earlier or more urgent request that needs more";
     let why = |job| willow.ok(&["why", "q", "tenant=a", job]);
     assert!(why("job=light").contains(&format!("(1 of 3 in use; {reserved})")), "{}", why("job=light"));
     assert!(why("job=heavy").contains("(1 of 3 in use)"), "{}", why("job=heavy"));
-    let (code, _, stderr) = willow.run(&["counter", "increment", "tenant=a"]);
-    assert!(code == 3 && stderr.contains(reserved), "{stderr}");
     let explained = willow.ok(&["channel", "explain", "q", "tenant=a", "job=light"]);
     assert!(explained.contains("the rest is reserved for 1 waiting ahead of it"), "{explained}");
+    // An increment passes the reservation only while that waits for an item in flight.
+    willow.ok(&["counter", "increment", "tenant=a"]);
+    willow.ok(&["item", "ack", "q", "tenant=a", "job=first", taken["items"][0]["lease_token"].as_str().unwrap()]);
+    let (code, _, stderr) = willow.run(&["counter", "increment", "tenant=a"]);
+    assert!(code == 3 && stderr.contains(reserved), "{stderr}");
 }
 
 #[test]

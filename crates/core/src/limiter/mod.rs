@@ -121,8 +121,8 @@ pub struct Limiter {
     change_callers: BTreeMap<WaiterId, state::rows::LimitRef>,
     /// Whether the log is older than [`Feature::UsageAfterwards`].
     ignores_zero_costs: bool,
-    /// Whether the log is older than [`Feature::BestItemFirst`], so that no limit counts as slower than another.
-    ignores_window_lengths: bool,
+    /// Whether the log is older than [`Feature::BestItemFirst`], so that no limit is slower than another, and no increment passes a claim.
+    has_plain_wait_queues: bool,
 
     // Empty between commands.
     /// A new rule on items that wait, which have not been counted yet.
@@ -174,7 +174,7 @@ impl Limiter {
     /// Admission also serves reads, which have no [`Context`].
     pub(crate) fn follow_version(&mut self, version: LogVersion) {
         self.ignores_zero_costs = !version.has(Feature::UsageAfterwards);
-        self.ignores_window_lengths = !version.has(Feature::BestItemFirst);
+        self.has_plain_wait_queues = !version.has(Feature::BestItemFirst);
     }
 
     pub(crate) fn apply(&mut self, command: Command, cx: &mut Context) -> Reply {

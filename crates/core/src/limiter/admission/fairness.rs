@@ -9,7 +9,7 @@ use crate::{
         rules::rule_set::Terms,
         state::{
             bucket::{Bucket, Line},
-            rows::LineRow,
+            rows::{LineRow, Waiter, is_of_items},
             target::AppliedLimit,
         },
     },
@@ -23,6 +23,9 @@ pub(in crate::limiter) const NEWCOMER: WaiterId = WaiterId(u64::MAX);
 /// Up to this number of waiters, the capacity that is kept for them is added up. If there are more, no younger request gets
 /// anything.
 const RESERVED_FOR_MAX: usize = 64;
+
+/// The most claims that an increment passes.
+const PASSED_MAX: usize = 64;
 
 /// Capacity in a bucket that is kept for older waiters.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,6 +50,36 @@ impl Limiter {
             return true;
         }
         terms.fits(used + line.map_or(0, |line| self.reserved(line, age).amount), amount)
+    }
+
+    /// The first in the wait queue of a bucket that an item, or else an increment, must not pass.
+    ///
+    /// As long as the first claim waits for an item in flight to end, increments pass all claims, because that item may need a hold to
+    /// finish. No other item starts meanwhile, so this ends. A partition does not know which items are in flight under a global limit.
+    pub(in crate::limiter) fn first_in_line(
+        &self,
+        bucket: &Bucket,
+        for_item: bool,
+    ) -> Option<(WaiterId, Slot<Waiter>)> {
+        let mut waiters = bucket.line.as_ref()?.blocked_here.iter().map(|(id, slot)| (*id, *slot));
+        let first = waiters.next()?;
+        let is_claim = |slot| is_of_items(&self.waiter(slot).key_values);
+        let (terms, amount) = (self.rule_set.terms(bucket.limit), self.wanted(first.1, bucket.limit));
+        let waits_for_items = terms.limit.per_ms().is_none()
+            && terms.could_fit(amount)
+            && !terms.fits(bucket.used_by_items.into(), amount);
+        if for_item
+            || self.has_plain_wait_queues
+            || !waits_for_items
+            || !is_claim(first.1)
+            || self.is_global(bucket.limit)
+        {
+            return Some(first);
+        }
+        waiters
+            .enumerate()
+            .find(|(passed, (_, slot))| *passed == PASSED_MAX || !is_claim(*slot))
+            .map(|(_, other)| other)
     }
 
     /// What counts in a bucket now.

@@ -26,7 +26,7 @@ use crate::{
         BucketId, Demand, Error, Limiter,
         state::{
             bucket::{Bucket, Line, bucket_of, pairs, values_around, values_of, values_within},
-            rows::{Counter, LimitRef, Override, Rule, Waiter, is_for_waiting},
+            rows::{Counter, LimitRef, Override, Rule, Waiter, is_for_waiting, is_of_items},
             target::{AppliedLimit, Target},
         },
     },
@@ -151,12 +151,15 @@ impl Limiter {
     /// Whether a waiter in the wait queue of this limit goes before a request of this age.
     pub(in crate::limiter) fn is_behind(&self, target: &Target, applied: AppliedLimit, age: WaiterId) -> bool {
         let Some(bucket) = applied.bucket.map(|bucket| self.buckets.get(bucket)) else { return false };
-        let Some(line) = bucket.line.as_deref().filter(|line| !line.blocked_here.is_empty()) else { return false };
+        if bucket.line.as_ref().is_none_or(|line| line.blocked_here.is_empty()) {
+            return false;
+        }
         let first = self.first_entitled(bucket, target.now_ms);
         if self.is_entitled(target, applied.limit, applied.requested, age) {
             first.is_some_and(|(first, _)| first < age)
         } else {
-            first.is_some() || line.has_older_waiter(age)
+            first.is_some()
+                || self.first_in_line(bucket, is_of_items(&target.key_values)).is_some_and(|(first, _)| first < age)
         }
     }
 

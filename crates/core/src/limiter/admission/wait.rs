@@ -27,7 +27,7 @@
 //! If a limit has shares, those whose share is within its guarantee go first ([`super::shares`]). Then every waiter is served in
 //! the end who fits beside all guarantees. Who wants more may have to wait as long as others use what is guaranteed to them.
 //!
-//! Claims of the queue wait in the same wait queues ([`super::claim`]).
+//! Claims of the queue wait in the same wait queues ([`super::claim`]), where increments may pass them ([`Limiter::first_in_line`]).
 
 use super::{PendingIncrement, denial::DetailBudget};
 use crate::{
@@ -38,7 +38,7 @@ use crate::{
         state::{
             bucket::{Bucket, Line, pairs, values_of},
             counters::Amounts,
-            rows::{LimitRef, LineRow, Waiter, WaiterKind, WaiterLines},
+            rows::{LimitRef, LineRow, Waiter, WaiterKind, WaiterLines, is_of_items},
             target::{AppliedLimit, Target},
         },
     },
@@ -132,7 +132,7 @@ impl Limiter {
     /// Whether a limit has a longer window than another.
     fn is_slower(&self, limit: LimitRef, other: LimitRef) -> bool {
         let window_ms = |limit| self.rule_set.terms(limit).limit.per_ms();
-        !self.ignores_window_lengths && window_ms(limit) > window_ms(other)
+        !self.has_plain_wait_queues && window_ms(limit) > window_ms(other)
     }
 
     /// Moves a waiter on if a slower limit has begun to block it. Otherwise, it would notice that only when its own bucket has capacity.
@@ -285,8 +285,10 @@ impl Limiter {
     fn next_in_line(&self, bucket: Slot<Bucket>, now_ms: u64) -> Option<(WaiterId, Slot<Waiter>)> {
         let bucket = self.buckets.get(bucket);
         let line = bucket.line.as_deref().filter(|_| !self.rule_set.is_share(bucket.limit))?;
-        let oldest = line.blocked_here.first_key_value().map(|(id, slot)| (*id, *slot))?;
-        let (id, slot) = self.first_entitled(bucket, now_ms).unwrap_or(oldest);
+        let increment =
+            || self.first_in_line(bucket, false).filter(|(_, it)| !is_of_items(&self.waiter(*it).key_values));
+        let (id, slot) =
+            self.first_entitled(bucket, now_ms).or_else(increment).or_else(|| self.first_in_line(bucket, true))?;
         let amount = self.wanted(slot, bucket.limit);
         let terms = self.rule_set.terms(bucket.limit);
         let has_capacity = self.has_capacity_for(self.unavailable_in(bucket, now_ms), Some(line), terms, amount, id);

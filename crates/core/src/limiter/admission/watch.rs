@@ -125,17 +125,19 @@ impl Limiter {
         id.and_then(|id| self.known_buckets.get(&id)).is_some_and(|known| !known.weights.is_empty())
     }
 
-    /// An increment or a check counts. Notes each watched bucket with a sliding window, and its amount there, so that the queue can
-    /// reserve capacity for a heavier item. A calendar period frees everything at once, and under a concurrency limit, a reservation
-    /// would deadlock running items that take holds.
+    /// An increment or a check counts. Notes each watched bucket, and its amount there, so that the queue can reserve capacity for a
+    /// heavier item. A calendar period frees everything at once, and under a global concurrency limit, a reservation would deadlock
+    /// running items that take holds: see [`Limiter::first_in_line`].
     pub(in crate::limiter) fn note_overtaken_watches(&mut self, limits: &[AppliedLimit], cx: &mut Context) {
         if self.known_buckets.is_empty() || !cx.has(Feature::HeavyItemsInWindows) {
             return;
         }
-        let is_sliding = |applied: &&AppliedLimit| {
-            applied.begun.is_some() && self.rule_set.terms(applied.limit).limit.calendar().is_none()
+        let may_reserve = |applied: &&AppliedLimit| match self.rule_set.terms(applied.limit) {
+            terms if applied.begun.is_some() => terms.limit.calendar().is_none(),
+            terms => terms.denies() && cx.has(Feature::BestItemFirst) && !self.is_global(applied.limit),
         };
-        for (slot, amount) in self.competing_in(limits.iter().filter(is_sliding), cx) {
+        let limits: Vec<_> = limits.iter().filter(may_reserve).collect();
+        for (slot, amount) in self.competing_in(limits.into_iter(), cx) {
             let bucket = self.buckets.get(slot).line.as_ref().and_then(|line| line.bucket_id);
             self.overtaken_watches.extend(bucket.map(|bucket| (bucket, amount)));
         }

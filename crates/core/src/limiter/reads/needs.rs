@@ -12,7 +12,7 @@ use crate::{
         admission::fairness::NEWCOMER,
         state::{
             bucket::Bucket,
-            rows::{Counter, LimitRef, WaiterKind},
+            rows::{Counter, LimitRef, WaiterKind, is_of_items},
             target::{AppliedLimit, Target},
         },
     },
@@ -70,9 +70,10 @@ impl Limiter {
         let is_plain = applied.begun.is_none() && !self.rule_set.has_shares(self.rule_set.rule_of(limit));
         // The first in the wait queue stays there until this limit has capacity for it. Then it may wait in another wait queue,
         // and be overtaken here.
-        let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
-        let first = line.and_then(|line| line.blocked_here.range(..age).next());
-        let amount = first.map_or(amount, |(_, first)| amount.max(self.wanted(*first, limit)));
+        let first =
+            applied.bucket.and_then(|it| self.first_in_line(self.buckets.get(it), is_of_items(&target.key_values)));
+        let first = first.filter(|(first, _)| *first < age);
+        let amount = first.map_or(amount, |(_, first)| amount.max(self.wanted(first, limit)));
         let others_may_keep = terms.headroom(0).checked_sub(amount).filter(|_| is_plain);
         let need = LimitNeed {
             number: applied.bucket.map(|bucket| BucketNumber(bucket.index())),

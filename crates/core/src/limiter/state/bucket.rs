@@ -76,11 +76,6 @@ impl Line {
     pub(in crate::limiter) fn waiting(&self) -> usize {
         self.blocked_here.len() + self.blocked_elsewhere.len() + self.can_never_fit.len()
     }
-
-    /// Whether this bucket blocks a waiter that is older than `age`.
-    pub(in crate::limiter) fn has_older_waiter(&self, age: WaiterId) -> bool {
-        self.blocked_here.first_key_value().is_some_and(|(first, _)| *first < age)
-    }
 }
 
 /// All buckets.

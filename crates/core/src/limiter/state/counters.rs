@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use willow_model::{Revision, reserved};
+use willow_model::Revision;
 use willow_query::{Index, Options};
 
 use super::{
     bucket::{Bucket, pairs, values_of},
-    rows::{Counter, Hold, LimitRef, is_for_waiting},
+    rows::{Counter, Hold, LimitRef, is_for_waiting, is_of_items},
     stage::CounterVersion,
     target::{AppliedLimit, Target},
 };
@@ -94,12 +94,6 @@ impl Counter {
     }
 }
 
-impl Counter {
-    fn is_of_items(&self) -> bool {
-        self.key_values.get_encoded(reserved::QUEUE_NAME).is_some()
-    }
-}
-
 impl Limiter {
     pub(in crate::limiter) fn counter_view(&self, slot: Slot<Counter>) -> CounterView {
         let counter = self.counters.row(slot);
@@ -123,7 +117,7 @@ impl Limiter {
         *weight = weight.saturating_add(demand.weight);
         costs.add(&demand.costs);
         counter.revision = revision;
-        let is_item = counter.is_of_items();
+        let is_item = is_of_items(&counter.key_values);
         for bucket in self.counters.buckets_of(slot) {
             self.buckets.add(*bucket, &demand, self.rule_set.unit(self.buckets.get(*bucket).limit), is_item);
         }
@@ -191,7 +185,7 @@ impl Limiter {
         }
         costs.subtract(&demand.costs);
         counter.revision = cx.next_revision();
-        let (is_gone, is_item) = (counter.free == 0 && counter.held == 0, counter.is_of_items());
+        let (is_gone, is_item) = (counter.free == 0 && counter.held == 0, is_of_items(&counter.key_values));
         let buckets = if is_gone {
             self.counters.rows.remove(slot);
             self.counters.index.remove(slot.doc());
@@ -224,7 +218,8 @@ impl Limiter {
     /// Moves a counter into the buckets where it belongs now, while a limit is created or deleted.
     pub(in crate::limiter) fn update_buckets_of(&mut self, slot: Slot<Counter>) {
         let counter = self.counters.row(slot);
-        let (key_values, demand, is_item) = (counter.key_values.clone(), counter.total(), counter.is_of_items());
+        let (key_values, demand, is_item) =
+            (counter.key_values.clone(), counter.total(), is_of_items(&counter.key_values));
         let limits = self.rule_set.limits_of(&key_values, CounterVersion { slot, revision: counter.revision });
         let old = self.counters.buckets_of(slot).to_vec();
         let before: Vec<LimitRef> = old.iter().map(|bucket| self.buckets.get(*bucket).limit).collect();
@@ -291,7 +286,7 @@ impl Limiter {
         let slots: Vec<_> = self.counters.rows.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
             let counter = self.counters.row(slot);
-            let (id, demand, is_item) = (counter.id, counter.total(), counter.is_of_items());
+            let (id, demand, is_item) = (counter.id, counter.total(), is_of_items(&counter.key_values));
             let version = CounterVersion { slot, revision: counter.revision };
             let key_values = counter.key_values.clone();
             let buckets = self.find_or_create_buckets(&self.target_of_new_counter(id, key_values.clone(), version));

@@ -440,6 +440,11 @@ pub(in crate::limiter) fn is_for_waiting(key_values: &KeyValues) -> bool {
     key_values.get_encoded(reserved::QUEUE_WAITING).is_some()
 }
 
+/// Whether a counter or a request is that of items, and not of increments.
+pub(in crate::limiter) fn is_of_items(key_values: &KeyValues) -> bool {
+    key_values.get_encoded(reserved::QUEUE_NAME).is_some()
+}
+
 /// How far the queue has counted the items that wait, for a new rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ItemScan {

@@ -13,9 +13,11 @@ use willow_model::{Id, visits};
 use super::{
     blocked_lists::awaited_by,
     limit_turns::note_blocked,
+    next_turn::next_in_turn,
     oversized_items::set_aside_next_item,
     owners::want_back,
     picker::Picker,
+    sides::{COMPARED_MAX, takers_of},
     waiting_claims::{claim_of, join_wait_queue, note_blocking_limit},
 };
 use crate::{
@@ -63,7 +65,9 @@ pub(super) fn hold_back(
         if note_blocking_limit(queues, slot, *bucket) {
             join_wait_queue(queues, slot, *bucket, limiter, cx);
         }
-        want_back(queues, slot, limiter, cx);
+        if picker.is_none_or(|picker| !would_miss_capacity(queues, (slot, *bucket), picker, limiter, cx)) {
+            want_back(queues, slot, limiter, cx);
+        }
         if cx.has(Feature::BestItemFirst) && !keeps_weight && !may_wait_by_weight(queues, slot, (*bucket, *weight)) {
             let is_full = |limiter: &Limiter, cx: &Context| !limiter.has_capacity(*bucket, 1, cx.now_ms);
             if !is_full(limiter, cx) && claim_of(queues, slot).is_none() && queues.waiting_claims.has_room_in_turn() {
@@ -76,4 +80,19 @@ pub(super) fn hold_back(
     }
     queues.block_channel(slot, blocked_by, limiter);
     true
+}
+
+/// Whether a consumer only polls, so that one that waits would get whatever is preempted for it.
+fn would_miss_capacity(
+    queues: &mut Queues,
+    (slot, bucket): (Slot<Channel>, Id),
+    picker: &Picker<'_>,
+    limiter: &Limiter,
+    cx: &mut Context,
+) -> bool {
+    limiter.has_shares()
+        && cx.has(Feature::BestItemFirst)
+        && picker.dequeue.wait_ms == 0
+        && takers_of(queues, slot, COMPARED_MAX, cx).is_empty()
+        && limiter.whole_bucket_around(bucket, 0, cx).is_some_and(|whole| next_in_turn(queues, &whole, cx).is_some())
 }

@@ -14,14 +14,15 @@ use willow_model::Id;
 use super::{
     blocked_lists::{are_all_empty, awaited_by, has_others},
     channel_order::ChannelOrder,
+    consumer_groups::Taker,
     denials::{hold_back, may_wait_by_weight},
     next_turn::{Asker, Entrant, next_in_turn, turn_of},
     picker::{Picker, wants},
-    sides::{Candidate, Side, first_available, is_available, takers_of},
+    sides::{Candidate, Side, find_taker, first_available, is_available, takers_of},
     waiting_claims::{claim_of, entry_without_claim, join_wait_queue, join_wait_queue_at, note_denial, note_lost_turn},
 };
 use crate::{
-    Context,
+    Context, WaiterId,
     cursor::{CursorName, Stop},
     limiter::{Limiter, PassedWatch, WholeBucket},
     queue::{
@@ -131,8 +132,9 @@ fn compare_under(
                 return Some(Verdict::Instead(rival));
             }
         } else if asker != Asker::Newcomer && (has_capacity || side.is_some()) {
-            // Another side may have a better item that is in no list.
-            let first = first_available(queues, side.unwrap_or(Side::Ranked(picker.queue)), cx);
+            // Another side may have a better item that is in no list. Its order does not know that a share goes first.
+            let first = as_owner(queues, rival, limiter, cx)
+                .or_else(|| first_available(queues, side.unwrap_or(Side::Ranked(picker.queue)), cx));
             match first.filter(|(first, _)| has_capacity || *first != slot) {
                 Some(first) if asker == Asker::Contender && !has_waited => return Some(Verdict::Yield(first)),
                 Some(_) if !has_capacity => {
@@ -154,6 +156,15 @@ fn compare_under(
         break;
     }
     None
+}
+
+/// The channel and a consumer for it, if it is available and within the guarantee of its share.
+fn as_owner(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut Context) -> Option<Candidate> {
+    if !limiter.has_shares() || !limiter.is_guaranteed(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms) {
+        return None;
+    }
+    let Taker::Consumer(taker) = find_taker(queues, slot, false, WaiterId(0), cx) else { return None };
+    Some((slot, taker))
 }
 
 /// Moves a channel out of its list if a pause, or a limit other than the `shared` ones, blocks it. Its claim would be of no use, and it must

@@ -349,3 +349,76 @@ fn the_items_of_a_share_keep_a_position_among_its_holds() {
     }
     assert!(workers.starts.iter().filter(|start| *start == "own").count() >= 7, "{:?}", workers.starts);
 }
+
+#[test]
+fn priorities_hold_within_a_share_behind_more_urgent_borrowed_work() {
+    let mut bench = limited_to(2);
+    add_share_of(&mut bench, "kind=own", 1);
+    let streams = [("b", 50), ("own", 1), ("own", 5), ("own", 9)];
+    for (kind, priority) in streams {
+        let new = item(&format!("pool=db kind={kind} p={priority}"), &priority.to_string());
+        bench.try_enqueue(vec![with(new, |it| it.priority = Some(priority)); 50]);
+    }
+    let borrowed = bench.take(worker("p = 50", Order::Priority));
+    let request = |(_, priority)| Dequeue { max_items: 1, ..worker(&format!("p = {priority}"), Order::Priority) };
+    let mut workers = Workers::new(bench, streams.into_iter().flat_map(|stream| vec![request(stream); 3]));
+    workers.running.extend(borrowed);
+    for _ in 0..30 {
+        let done = workers.running.remove(0);
+        workers.bench.logged.call(queue::Ack { queue: queue_of("own"), items: vec![of(&done)] });
+        workers.receive();
+    }
+    let own: Vec<_> = workers.starts.iter().filter(|start| *start != "50").collect();
+    assert!(own.len() >= 10 && own[1..].iter().all(|start| *start == "9"), "{:?}", workers.starts);
+}
+
+#[test]
+fn a_heavy_item_reserves_among_holds_that_never_had_to_wait() {
+    let mut bench = limited_to(3);
+    let hold = Increment { hold_ttl_ms: Some(1000), ..waiting_increment() };
+    bench.apply(hold.clone()).expect("it has capacity");
+    bench.try_enqueue(vec![with(item("pool=db", "heavy"), |it| it.weight = Some(3))]);
+    let mut workers = Workers::new(bench, [worker_of("own", &Order::Priority)]);
+    for _ in 0..4 {
+        workers.bench.logged.pass(600);
+        workers.receive();
+        workers.increment(hold.clone());
+    }
+    assert_eq!(workers.starts, ["heavy"]);
+    check_replay_and_restore(&mut workers.bench.logged, 1);
+}
+
+#[test]
+fn holds_pass_a_reservation_that_waits_for_an_item_in_flight() {
+    let mut bench = limited_to(3);
+    bench.try_enqueue(vec![item("pool=db kind=job", "job")]);
+    let job = bench.take(worker_of("own", &Order::Priority));
+    bench.try_enqueue(vec![with(item("pool=db kind=heavy", "heavy"), |it| it.weight = Some(3))]);
+    let mut workers = Workers::new(bench, [worker_of("own", &Order::Priority)]);
+    workers.bench.try_enqueue(vec![item("pool=db kind=light", "light")]);
+    let hold = Increment { hold_ttl_ms: Some(1000), ..waiting_increment() };
+    (0..3).for_each(|_| workers.increment(hold.clone()));
+    assert_eq!(workers.waiting_increments(), 1, "two fit beside the job");
+    workers.bench.logged.pass(1001);
+    workers.receive();
+    assert_eq!((workers.waiting_increments(), workers.starts.len()), (0, 0), "also one that has waited");
+    workers.bench.logged.call(queue::Ack { queue: queue_of("own"), items: vec![of(&job[0])] });
+    workers.increment(hold);
+    assert_eq!(workers.waiting_increments(), 1, "now the reservation waits only for holds");
+    workers.bench.logged.pass(1001);
+    workers.receive();
+    assert_eq!(workers.starts, ["heavy"]);
+    check_replay_and_restore(&mut workers.bench.logged, 1);
+}
+
+#[test]
+fn a_poll_preempts_nothing_that_a_waiting_worker_would_get() {
+    for (has_waiting_borrower, waiting_claims) in [(false, 1), (true, 0)] {
+        let mut bench = with_owner_and_borrower(Limit::At(1), Some(1), 1);
+        assert_eq!(bench.take(worker_of("b", &Order::Priority)).len(), 1);
+        let mut workers = Workers::new(bench, has_waiting_borrower.then(|| worker_of("b", &Order::Priority)));
+        assert!(workers.bench.take(Dequeue { wait_ms: 0, ..worker_of("own", &Order::Priority) }).is_empty());
+        let denied = workers.bench.apply(Increment { wait_ms: 0, ..waiting_increment() }).expect_err("it is full");
+        assert!(format!("{denied:?}").contains(&format!("waiting: {waiting_claims}")), "{denied:?}");
+    }
+}
