@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
+	"slices"
 	"sync"
 	"time"
 
@@ -87,4 +88,10 @@ func cureOf(err error) string {
 	}
 	rule := fmt.Sprintf("{apiGroups: ['%s'], resources: [%s], verbs: [%s]}", call[3], call[2], call[1])
 	return "install the chart of this controller again, or add this rule to its ClusterRole: " + rule
+}
+
+// coversAll reports whether a permission applies to all resources. It is allowed even if it applies only to some.
+func coversAll(reply *willow.CanReply) bool {
+	isUnrestricted := func(grant willow.Grant) bool { return grant.Where == "" && len(grant.Queues) == 0 }
+	return reply.Allowed && (len(reply.Grants) == 0 || slices.ContainsFunc(reply.Grants, isUnrestricted))
 }

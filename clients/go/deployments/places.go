@@ -232,6 +232,8 @@ type keeper struct {
 	*rollouts
 	// missed counts for how many rounds objects have had no item. In the first, it may have been on its way.
 	missed map[client.ObjectKey]int
+	// announced has the sessions of [keeper.announce].
+	announced map[client.ObjectKey]willow.SessionID
 	// lastCounted is for [rollouts.nextHeld].
 	lastCounted string
 	outage      outage

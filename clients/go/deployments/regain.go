@@ -131,7 +131,7 @@ func (k *keeper) regainSlots(ctx context.Context, taints []willow.QueryTaints) e
 		k.places.tolerateAll(key)
 		k.places.add(key, runningPriority)
 	}
-	return k.announceRefused(ctx, running)
+	return k.announce(ctx, running)
 }
 
 // lackingSlots returns the running objects that must regain a slot. Others may run without one, because they have bypassed the queue.

@@ -104,7 +104,7 @@ func (r *rollouts) leaveRoom(ctx context.Context, start, inFlight *willow.ItemIn
 	}
 	explanation, err := r.explainLimits(ctx, start)
 	switch {
-	case !grant.Allowed || errors.Is(err, willow.ErrForbidden):
+	case !coversAll(grant) || errors.Is(err, willow.ErrForbidden):
 		return fmt.Errorf("%w: %s, whose limits the controller cannot read; it needs limits.read for all rules", errNotRegained, r.nameFor(start, others[0]))
 	case err != nil:
 		return err

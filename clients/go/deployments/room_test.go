@@ -319,10 +319,11 @@ func TestAStartLeavesRoomIfRulesAreHidden(t *testing.T) {
 		return with
 	}
 	r.servers = identity(identity(r.servers, "admin", willow.Grant{Allow: []string{"admin"}}), "controller",
-		willow.Grant{Allow: []string{"worker", "producer", "queues.manage", "locks.read"}},
+		willow.Grant{Allow: []string{"worker", "producer", "queues.manage"}, Queues: []string{"deployments"}},
+		willow.Grant{Allow: []string{"locks.read"}},
 		willow.Grant{Allow: []string{"limits.read"}, Where: `cluster = "main"`})
 	r.queue = r.servers.Queue("deployments")
-	if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) {
+	if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) || !strings.Contains(err.Error(), "limits.read") {
 		t.Error("a hidden rule counts as none", err)
 	}
 }
