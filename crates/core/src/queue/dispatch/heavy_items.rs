@@ -83,7 +83,7 @@ pub(super) fn reserve_for_heavier(
 }
 
 /// An increment or a check has taken `amount` of a bucket. If that blocks a heavier item, the channel whose turn it is reserves capacity. If
-/// no worker waits for the most urgent of them, that one does, because its workers may poll.
+/// no worker waits for the most urgent of them, that one does under a rate limit, because its workers may poll.
 pub(super) fn reserve_after_request(
     queues: &mut Queues,
     (bucket, amount): (Id, u64),
@@ -103,7 +103,7 @@ pub(super) fn reserve_after_request(
         let whole = limiter.whole_bucket_around(bucket, amount, cx);
         whole.and_then(|whole| next_to_reserve(queues, (&whole, std::slice::from_ref(&whole)), limiter, cx))
     } else {
-        (!queues.waiting_claims.is_full()).then_some((heavy, bucket))
+        (!queues.waiting_claims.is_full() && !limiter.limits_concurrency(bucket)).then_some((heavy, bucket))
     };
     if let Some((slot, bucket)) = next {
         join_wait_queue(queues, slot, bucket, limiter, cx);
