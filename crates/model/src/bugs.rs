@@ -256,6 +256,8 @@ pub enum Bug {
     HandlerSkipsRouting,
     /// Queue: capacity goes to the worker that has waited longest, although another one wants a more urgent item.
     OldestWorkerTakesCapacity,
+    /// Queue: reserved capacity goes to others if the worker of the item only polls.
+    NothingKeptForPolls,
 }
 
 impl Bug {

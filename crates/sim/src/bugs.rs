@@ -145,6 +145,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::MergeExceedsGrant
         | Bug::HandlerSkipsRouting
         | Bug::OldestWorkerTakesCapacity
+        | Bug::NothingKeptForPolls
         | Bug::LearnerPromotedEarly => &[],
     }
 }

@@ -158,7 +158,9 @@ impl Limiter {
     /// How many go before a waiter of this age, for an answer that explains this. Of a long wait queue, only the head counts.
     pub(super) fn count_older_waiters(&self, applied: AppliedLimit, age: WaiterId) -> u32 {
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
-        let older = line.map_or(0, |line| line.blocked_here.range(..age).take(limits::READ_ROWS).count());
+        let older = line.map_or(0, |line| {
+            line.blocked_here.range(..age).take(limits::READ_ROWS).count() + line.kept.kept_from(age).1
+        });
         u32::try_from(older).unwrap_or(u32::MAX)
     }
 

@@ -24,6 +24,7 @@ pub(super) mod overtaking;
 pub(super) mod owners;
 pub(super) mod pick_channel;
 pub(super) mod picker;
+pub(super) mod polls;
 pub(super) mod pool;
 pub(super) mod pool_search;
 pub(super) mod recount;

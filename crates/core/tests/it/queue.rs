@@ -20,6 +20,7 @@ mod lookups;
 mod many_costs;
 mod other_contenders;
 mod picks;
+mod polls;
 pub(crate) mod random_model;
 mod search;
 pub(crate) mod shares;

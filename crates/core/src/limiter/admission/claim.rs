@@ -4,7 +4,8 @@
 //!  claim ──► nothing blocks it: counted
 //!    ▲   └─► blocked by a bucket ──► the queue watches the bucket (see `watch`), and claims again when it has capacity
 //!    │                           └─► or the claim joins the wait queue, like an increment: wait_to_claim
-//!    └────────────────────────────── take_ready_claims ◄── nothing blocks it any more
+//!    ├────────────────────────────── take_ready_claims ◄── nothing blocks it any more
+//!    └── its worker polls again ◄──── keep_claim ◄──┘
 //! ```
 //! A watch is enough for most channels. A claim that needs capacity under several limits may never find all of them with
 //! capacity at the same moment. So it can wait in the wait queue, and capacity is kept for it.
@@ -18,7 +19,7 @@ use crate::{
         BucketId, Costs, Demand, Limiter, Unit,
         state::{
             counters::Amounts,
-            rows::{Counter, Waiter, WaiterKind},
+            rows::{Counter, Waiter, WaiterKind, WaiterLines},
             target::{AppliedLimit, Target},
         },
     },
@@ -95,7 +96,7 @@ impl Limiter {
 
     /// Whether it is this bucket that a waiting claim has no capacity in.
     pub(crate) fn waits_for(&mut self, claim: WaiterId, bucket: BucketId) -> bool {
-        let slot = self.waiters.slot(&claim).filter(|slot| self.waiter(*slot).lines.is_some());
+        let slot = self.waiters.slot(&claim).filter(|slot| self.waiter(*slot).lines.is_some() && !self.is_kept(claim));
         slot.is_some_and(|slot| self.denial_of_waiting(slot).bucket == bucket)
     }
 
@@ -187,10 +188,41 @@ impl Limiter {
 
     /// Waiting claims that nothing blocks any more, since the last call, in order.
     ///
-    /// The queue must answer each of them before the command ends, with [`Limiter::claim`] or
+    /// The queue must answer each of them before the command ends, with [`Limiter::claim`], [`Limiter::keep_claim`] or
     /// [`Limiter::cancel_claim`]. Until then, no younger request gets the capacity.
     pub(crate) fn take_ready_claims(&mut self) -> Vec<WaiterId> {
         std::mem::take(&mut self.ready_claims)
+    }
+
+    /// Keeps the capacity of a ready claim until it is made or cancelled. Others get the rest. False if a limit blocks it after all, or
+    /// none can. It must not wait anew then, because it might be ready again at once, and so on for ever.
+    pub(crate) fn keep_claim(&mut self, claim: WaiterId, cx: &mut Context) -> bool {
+        let Some(slot) = self.waiters.slot(&claim) else { return false };
+        let target = self.target_of_waiter(self.waiter(slot), cx.now_ms);
+        cx.work.spend(target.limits.len());
+        let limits: Vec<_> = self.enforced(&target).map(|applied| applied.limit).collect();
+        let is_ready = self.first_blocking(&target, claim).is_none();
+        let Some((blocked_by, also_needs)) = limits.split_first().filter(|_| is_ready) else { return false };
+        self.leave_lines_to_claim(claim);
+        if let Some(waiter) = self.waiters.get_mut(slot) {
+            let (blocked_by, also_needs) = (*blocked_by, also_needs.into());
+            waiter.lines = Some(WaiterLines { blocked_by, can_ever_fit: true, also_needs, share: None, is_kept: true });
+        }
+        self.link_kept_claim(slot);
+        self.serve_due(Vec::new(), cx);
+        true
+    }
+
+    pub(crate) fn is_kept(&self, claim: WaiterId) -> bool {
+        self.waiters.by_key(&claim).and_then(|waiter| waiter.lines.as_ref()).is_some_and(|lines| lines.is_kept)
+    }
+
+    pub(in crate::limiter) fn link_kept_claim(&mut self, slot: Slot<Waiter>) {
+        let Waiter { id, key_values, lines, .. } = self.waiter(slot).clone();
+        for limit in lines.into_iter().flat_map(|lines| std::iter::once(lines.blocked_by).chain(lines.also_needs)) {
+            let (bucket, amount) = (self.bucket_of_limit(limit, &key_values), self.wanted(slot, limit));
+            self.line(bucket).kept.insert(id, amount);
+        }
     }
 
     /// Tells the queue that nothing blocks this claim any more.

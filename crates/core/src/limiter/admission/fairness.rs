@@ -9,7 +9,7 @@ use crate::{
         rules::rule_set::Terms,
         state::{
             bucket::{Bucket, Line},
-            rows::{LineRow, Waiter, is_of_items},
+            rows::{LimitRef, LineRow, Waiter, is_of_items},
             target::AppliedLimit,
         },
     },
@@ -27,7 +27,7 @@ const RESERVED_FOR_MAX: usize = 64;
 /// The most claims that an increment passes.
 const PASSED_MAX: usize = 64;
 
-/// Capacity in a bucket that is kept for older waiters.
+/// Capacity in a bucket that is kept for waiters.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::limiter) struct Reserved {
     pub(in crate::limiter) amount: u128,
@@ -104,17 +104,22 @@ impl Limiter {
         }
     }
 
-    /// The capacity that is kept for waiters who are older than `age`, are blocked elsewhere, and have been overtaken
-    /// [`limits::OVERTAKING_MAX`] times.
+    /// The capacity that is kept for ready claims, and for waiters who are older than `age`, are blocked elsewhere, and have been
+    /// overtaken [`limits::OVERTAKING_MAX`] times.
     pub(in crate::limiter) fn reserved(&self, line: &Line, age: WaiterId) -> Reserved {
         let overtook = line.row.and_then(|row| self.lines.get(row)).map_or(&[][..], |row| &row.overtook);
-        let mut reserved = Reserved::default();
+        let (amount, waiters) = line.kept.kept_from(age);
+        let mut reserved = Reserved { amount, waiters };
+        if waiters > 0 && self.rule_set.flow_terms(LimitRef::Rule(line.rule)).is_some() {
+            // Any other start could use up what the throttle allows.
+            reserved.amount = u64::MAX.into();
+        }
         if overtook.len() < limits::OVERTAKING_MAX {
             return reserved;
         }
         // A waiter that is older than the first of them was overtaken by all of them.
         for (_, amount) in line.blocked_elsewhere.range(..age.min(overtook[0])) {
-            if reserved.waiters == RESERVED_FOR_MAX {
+            if reserved.waiters == waiters + RESERVED_FOR_MAX {
                 reserved.amount = u64::MAX.into();
                 return reserved;
             }

@@ -178,7 +178,8 @@ impl Limiter {
         }
         if let Some(waiter) = self.waiters.get_mut(slot) {
             let also_needs = also_needs.into();
-            waiter.lines = Some(WaiterLines { blocked_by: blocked_by.limit, can_ever_fit, also_needs, share });
+            waiter.lines =
+                Some(WaiterLines { blocked_by: blocked_by.limit, can_ever_fit, also_needs, share, is_kept: false });
         }
     }
 
@@ -210,6 +211,7 @@ impl Limiter {
             line.blocked_here.remove(&id);
             line.blocked_elsewhere.remove(&id);
             line.can_never_fit.remove(&id);
+            line.kept.remove(id);
             self.mark_due(bucket);
         }
     }
@@ -434,6 +436,10 @@ impl Limiter {
                 cx.timers.set(deadline_ms, Timer::IncrementWait(slot.tag()));
             }
             let Some(lines) = lines else { continue };
+            if lines.is_kept {
+                self.link_kept_claim(slot);
+                continue;
+            }
             let bucket = self.bucket_of_limit(lines.blocked_by, &key_values);
             let line = self.line(bucket);
             let waiters = if lines.can_ever_fit { &mut line.blocked_here } else { &mut line.can_never_fit };

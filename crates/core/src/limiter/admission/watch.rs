@@ -100,13 +100,6 @@ impl Limiter {
         self.known_bucket(bucket).is_none_or(|slot| weight <= self.capacity_for_newcomers(slot, now_ms))
     }
 
-    /// Whether a watched bucket belongs to a concurrency limit.
-    pub(crate) fn limits_concurrency(&self, id: BucketId) -> bool {
-        let Some(bucket) = self.known_bucket(id).map(|slot| self.buckets.get(slot)) else { return false };
-        let limit = self.bucket_around(bucket).map_or(bucket.limit, |(limit, _)| limit);
-        self.rule_set.terms(limit).limit.per_ms().is_none()
-    }
-
     pub(super) fn known_bucket(&self, id: BucketId) -> Option<Slot<Bucket>> {
         self.known_buckets.get(&id)?.bucket
     }

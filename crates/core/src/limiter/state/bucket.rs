@@ -57,6 +57,8 @@ pub(in crate::limiter) struct Line {
     pub(in crate::limiter) blocked_elsewhere: BTreeMap<WaiterId, u64>,
     /// Waiters that want more than the limit allows at all. They wait until the limit changes, and block no other request.
     pub(in crate::limiter) can_never_fit: BTreeMap<WaiterId, Slot<Waiter>>,
+    /// Claims that nothing blocks, and whose worker has yet to come for the item.
+    pub(in crate::limiter) kept: KeptClaims,
     /// The id by which the queue knows the bucket, if it has been given one.
     pub(in crate::limiter) bucket_id: Option<BucketId>,
     /// Whether the wait queue is about to be served. Always false between commands.
@@ -67,14 +69,40 @@ pub(in crate::limiter) struct Line {
 
 impl Line {
     fn is_idle(&self) -> bool {
-        let is_empty =
-            self.blocked_here.is_empty() && self.blocked_elsewhere.is_empty() && self.can_never_fit.is_empty();
-        is_empty && self.bucket_id.is_none() && self.row.is_none() && !self.is_due
+        self.waiting() == 0 && self.bucket_id.is_none() && self.row.is_none() && !self.is_due
     }
 
     /// How many wait here, for whatever reason.
     pub(in crate::limiter) fn waiting(&self) -> usize {
-        self.blocked_here.len() + self.blocked_elsewhere.len() + self.can_never_fit.len()
+        self.blocked_here.len() + self.blocked_elsewhere.len() + self.can_never_fit.len() + self.kept.len()
+    }
+}
+
+/// The capacity that a bucket keeps for ready claims.
+#[derive(Debug, Default)]
+pub(in crate::limiter) struct KeptClaims {
+    amounts: BTreeMap<WaiterId, u64>,
+    total: u128,
+}
+
+impl KeptClaims {
+    pub(in crate::limiter) fn insert(&mut self, claim: WaiterId, amount: u64) {
+        self.remove(claim);
+        self.amounts.insert(claim, amount);
+        self.total += u128::from(amount);
+    }
+
+    pub(in crate::limiter) fn remove(&mut self, claim: WaiterId) {
+        self.total -= self.amounts.remove(&claim).map_or(0, u128::from);
+    }
+
+    pub(in crate::limiter) fn len(&self) -> usize {
+        self.amounts.len()
+    }
+
+    /// The amount and the number of the claims, unless the request of this age is one of them: each was ready beside the others.
+    pub(in crate::limiter) fn kept_from(&self, age: WaiterId) -> (u128, usize) {
+        if self.amounts.contains_key(&age) { (0, 0) } else { (self.total, self.len()) }
     }
 }
 

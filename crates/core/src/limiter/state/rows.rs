@@ -383,6 +383,9 @@ pub(in crate::limiter) struct WaiterLines {
     /// Its share of the limit that has no capacity for it.
     #[serde(rename = "+6 share")]
     pub(in crate::limiter) share: Option<LimitRef>,
+    /// Whether it is a claim that nothing blocks, and for which all these limits keep capacity.
+    #[serde(rename = "+23 is_kept")]
+    pub(in crate::limiter) is_kept: bool,
 }
 
 impl Row for Waiter {

@@ -59,7 +59,7 @@ impl Dequeue {
             validate::range("wait_ms", self.wait_ms, 0, 0)?;
             return Ok(Outcome::Dequeued(take_next(queues, queue, &self, limiter, cx)).into());
         }
-        keep_wanted_claims(queues, queue, &self, cx);
+        keep_wanted_claims(queues, queue, &self, limiter, cx);
         let seed = mix(cx.entropy, 0);
         let mut taken = Taken::default();
         let is_searched_for_equals = |queues: &Queues| {
@@ -174,7 +174,7 @@ pub(super) fn take_next(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Vec<Delivery> {
-    keep_wanted_claims(queues, queue, dequeue, cx);
+    keep_wanted_claims(queues, queue, dequeue, limiter, cx);
     serve_consumers(queues, limiter, cx);
     if is_searching(queues.queue_row(queue), queues.state(queue))
         && queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), dequeue)

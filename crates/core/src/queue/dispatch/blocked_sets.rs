@@ -84,6 +84,15 @@ impl BlockedSets {
         self.by_bucket.range((bucket, from, 0)..).next().filter(|(of, ..)| *of == bucket).map(|(_, queue, _)| *queue)
     }
 
+    /// The queues and weights of the sets under a bucket, open or closed. They begin at a drawn queue, so that a bounded look misses none for ever.
+    pub(super) fn sets_under(&self, bucket: Id, draw: u64) -> impl Iterator<Item = (Slot<QueueRow>, u64)> {
+        let (first, end) = ((bucket, Slot::MIN, 0), (bucket, Slot::MAX, u64::MAX));
+        let queues = self.by_bucket.range(first..=end).next_back().map_or(1, |(_, last, _)| u64::from(last.doc()) + 1);
+        let drawn = (bucket, Slot::of_doc((draw % queues) as u32), 0);
+        let sets = self.by_bucket.range(drawn..=end).chain(self.by_bucket.range(first..drawn));
+        sets.map(|(_, queue, weight)| (*queue, *weight))
+    }
+
     /// Watches the limit that blocks a closed set.
     pub(in crate::queue) fn watch(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, limiter: &mut Limiter) {
         let BlockedBy::Limit { bucket, weight } = blocked_by else { return };

@@ -13,11 +13,10 @@ use willow_model::{Id, visits};
 use super::{
     blocked_lists::awaited_by,
     limit_turns::note_blocked,
-    next_turn::next_in_turn,
     oversized_items::set_aside_next_item,
     owners::want_back,
     picker::Picker,
-    sides::{COMPARED_MAX, takers_of},
+    polls::is_ignored,
     waiting_claims::{claim_of, join_wait_queue, note_blocking_limit},
 };
 use crate::{
@@ -65,7 +64,7 @@ pub(super) fn hold_back(
         if note_blocking_limit(queues, slot, *bucket) {
             join_wait_queue(queues, slot, *bucket, limiter, cx);
         }
-        if picker.is_none_or(|picker| !would_miss_capacity(queues, (slot, *bucket), picker, limiter, cx)) {
+        if !picker.is_some_and(|picker| is_ignored(queues, slot, picker)) {
             want_back(queues, slot, limiter, cx);
         }
         if cx.has(Feature::BestItemFirst) && !keeps_weight && !may_wait_by_weight(queues, slot, (*bucket, *weight)) {
@@ -79,20 +78,8 @@ pub(super) fn hold_back(
         }
     }
     queues.block_channel(slot, blocked_by, limiter);
+    if queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.passed_by.is_some()) {
+        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.passed_by = None);
+    }
     true
-}
-
-/// Whether a consumer only polls, so that one that waits would get whatever is preempted for it.
-fn would_miss_capacity(
-    queues: &mut Queues,
-    (slot, bucket): (Slot<Channel>, Id),
-    picker: &Picker<'_>,
-    limiter: &Limiter,
-    cx: &mut Context,
-) -> bool {
-    limiter.has_shares()
-        && cx.has(Feature::BestItemFirst)
-        && picker.dequeue.wait_ms == 0
-        && takers_of(queues, slot, COMPARED_MAX, cx).is_empty()
-        && limiter.whole_bucket_around(bucket, 0, cx).is_some_and(|whole| next_in_turn(queues, &whole, cx).is_some())
 }

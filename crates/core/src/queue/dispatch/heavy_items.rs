@@ -11,7 +11,7 @@ use super::{
     limit_turns::{next_of_each_weight, stop_under_limit, turn_after},
     overtaking::next_to_reserve,
     picker::Picker,
-    sides::takers_of,
+    polls::{passed_channel, show_to_polls},
     waiting_claims::{entry_without_claim, join_wait_queue},
 };
 use crate::{
@@ -82,14 +82,19 @@ pub(super) fn reserve_for_heavier(
     buckets.into_iter().map(|(bucket, _)| bucket).collect()
 }
 
-/// An increment or a check has taken `amount` of a bucket. If that blocks a heavier item, the channel whose turn it is reserves capacity. If
-/// no worker waits for the most urgent of them, that one does under a rate limit, because its workers may poll.
+/// An increment or a check has taken `amount` of a bucket. If that blocks a heavier item, the channel whose turn it is reserves capacity.
+/// One for which no worker waits needs a poll first.
 pub(super) fn reserve_after_request(
     queues: &mut Queues,
     (bucket, amount): (Id, u64),
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
+    if cx.has(Feature::BestItemFirst)
+        && let Some(passed) = passed_channel(queues, &[(bucket, u64::MAX)], None, cx)
+    {
+        show_to_polls(queues, passed, amount, limiter);
+    }
     let overtaken = queues.heavy_channels.blocked_by(bucket).take(COMPARED).find(|slot| {
         cx.work.spend(1);
         let row = queues.channel_row(*slot);
@@ -99,11 +104,11 @@ pub(super) fn reserve_after_request(
             && entry_without_claim(queues, *slot, cx).is_some()
     });
     let Some(heavy) = overtaken else { return };
-    let next = if cx.has(Feature::BestItemFirst) && !takers_of(queues, heavy, COMPARED, cx).is_empty() {
+    let next = if cx.has(Feature::BestItemFirst) {
         let whole = limiter.whole_bucket_around(bucket, amount, cx);
         whole.and_then(|whole| next_to_reserve(queues, (&whole, std::slice::from_ref(&whole)), limiter, cx))
     } else {
-        (!queues.waiting_claims.is_full() && !limiter.limits_concurrency(bucket)).then_some((heavy, bucket))
+        (!queues.waiting_claims.is_full()).then_some((heavy, bucket))
     };
     if let Some((slot, bucket)) = next {
         join_wait_queue(queues, slot, bucket, limiter, cx);

@@ -5,7 +5,8 @@
 //!     ▲                                             │                                         │
 //!     └─────────── a worker asks for it ◄───────────┴─────────────────────────────────────────┘
 //! ```
-//! It cannot end as soon as no worker waits, because none does between two polls, or while a long poll is renewed.
+//! It cannot end as soon as no worker waits, because none does between two polls, or while a long poll is renewed. Once its capacity is
+//! [kept for a poll](super::polls), asking is not enough: a worker has to take the item.
 
 use super::{
     blocked_lists::awaited_by,
@@ -13,6 +14,7 @@ use super::{
     consumer_groups::Taker,
     overtaking::move_if_blocked_beside,
     picker::{Picker, wants},
+    polls::is_kept,
     sides::find_taker,
     waiting_claims::{LIMIT_CHANGES_MIN, is_crowded_out},
 };
@@ -21,7 +23,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         Queues, ROW_CHANGED,
-        state::rows::{BlockedBy, Channel, QueueRow},
+        state::rows::{BlockedBy, Channel, LimitHistory, QueueRow},
     },
     table::Slot,
     types::dequeue::Dequeue,
@@ -32,9 +34,14 @@ pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter,
     queues.waiting_claims.timer_has_fired();
     while let Some((slot, was_unwanted)) = queues.waiting_claims.due(&queues.channels, cx.now_ms) {
         cx.work.spend(ROW_CHANGED);
-        let is_unwanted = !has_worker(queues, slot, limiter, cx);
+        let is_kept = is_kept(queues, slot, limiter);
+        let is_unwanted = is_kept || !has_worker(queues, slot, limiter, cx);
         if is_unwanted && was_unwanted || is_crowded_out(queues, slot, limiter, cx) {
             lapse(queues, slot, limiter, cx);
+            if is_kept {
+                let ignore = |it: &mut LimitHistory| (it.is_unwanted, it.ignored_polls) = (false, LIMIT_CHANGES_MIN);
+                queues.waiting_claims.update(&mut queues.channels, slot, ignore);
+            }
         } else {
             queues.waiting_claims.check_again(&mut queues.channels, slot, is_unwanted, cx);
             check_other_limits(queues, slot, limiter, cx);
@@ -81,22 +88,28 @@ fn lapse(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Limiter, cx: &m
     }
 }
 
-/// A worker asks for items, which keeps the reservations of the channels that it wants.
+/// A worker asks for items, which keeps the reservations of the channels that it wants. If it waits, they are no longer kept for a poll,
+/// because that was probably its own.
 pub(in crate::queue) fn keep_wanted_claims(
     queues: &mut Queues,
     queue: Slot<QueueRow>,
     dequeue: &Dequeue,
+    limiter: &Limiter,
     cx: &mut Context,
 ) {
-    let unwanted = queues.waiting_claims.unwanted(queue);
-    if unwanted.is_empty() {
+    let mut channels = queues.waiting_claims.unwanted(queue);
+    if dequeue.wait_ms > 0 {
+        channels.extend(queues.waiting_claims.polled(queue));
+    }
+    if channels.is_empty() {
         return;
     }
     let picker = Picker::new(queue, dequeue, queues.state(queue), &mut cx.work);
-    for slot in unwanted {
+    for slot in channels {
         cx.work.spend(picker.row_cost);
-        if wants(&queues.channels, queues.state(queue), &picker, slot) {
+        if wants(&queues.channels, queues.state(queue), &picker, slot) && !is_kept(queues, slot, limiter) {
             queues.waiting_claims.check_again(&mut queues.channels, slot, false, cx);
+            queues.waiting_claims.update(&mut queues.channels, slot, |it| it.is_polled &= dequeue.wait_ms == 0);
         }
         if cx.work.is_spent() {
             return;

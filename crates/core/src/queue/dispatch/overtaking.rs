@@ -7,19 +7,20 @@
 //!  none of this is possible ──► the item starts, and the channel has lost a turn. After ten, its claim joins the wait queue
 //! ```
 //! **No channel starves.** Each start under a bucket moves the turns on, or counts against the one channel that stays next. The Limiter
-//! serves every claim in the end. Increments and checks are no items, so they make the next channel reserve.
+//! serves every claim in the end. Increments and checks are no items, so they make the next channel reserve. For workers
+//! that do not wait, see [`super::polls`].
 
 use willow_model::Id;
 
 use super::{
     blocked_lists::{are_all_empty, awaited_by, has_others},
-    channel_order::ChannelOrder,
     consumer_groups::Taker,
     denials::{hold_back, may_wait_by_weight},
     next_turn::{Asker, Entrant, next_in_turn, turn_of},
     picker::{Picker, wants},
-    sides::{Candidate, Side, find_taker, first_available, is_available, takers_of},
-    waiting_claims::{claim_of, entry_without_claim, join_wait_queue, join_wait_queue_at, note_denial, note_lost_turn},
+    polls::{passed_channel, show_to_polls},
+    sides::{Candidate, Side, find_taker, first_available, is_available},
+    waiting_claims::{claim_of, join_wait_queue, join_wait_queue_at, note_denial, note_lost_turn},
 };
 use crate::{
     Context, WaiterId,
@@ -36,8 +37,8 @@ use crate::{
 };
 
 /// The rows for one comparison, however few the entry has left. Otherwise, a busy space would have no turns.
-const COMPARISON_ROWS: usize = 1000;
-/// The most claims of a bucket that are looked at, and the most channels for which no worker waits.
+pub(super) const COMPARISON_ROWS: usize = 1000;
+/// The most claims of a bucket that are looked at.
 const LOOKED_AT: usize = 16;
 
 #[derive(Debug)]
@@ -55,6 +56,8 @@ pub(super) enum Verdict {
 pub(super) struct Start {
     moves: Vec<(CursorName, Stop)>,
     overtaken: Vec<Slot<Channel>>,
+    /// Channels for which no worker waits, each with the amount that passes it.
+    passed: Vec<(Slot<Channel>, u64)>,
     /// Whether its channel stays in its list. Otherwise, other sides would get all capacity that is left before it is tried again.
     pub(super) stays_listed: bool,
 }
@@ -67,6 +70,7 @@ impl Start {
 
     pub(super) fn note(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) {
         self.moves.into_iter().for_each(|(name, stop)| queues.cursors.advance(name, stop, cx));
+        self.passed.into_iter().for_each(|(slot, amount)| show_to_polls(queues, slot, amount, limiter));
         for slot in self.overtaken {
             if let Some(bucket) = awaited_by(queues.channel_row(slot))
                 && note_lost_turn(queues, slot, bucket)
@@ -118,8 +122,9 @@ fn compare_under(
     while has_others(queues, slot, bucket) && !cx.work.is_spent() {
         let turn = turn_of(queues, entrant, picker, bucket, cx);
         start.stays_listed |= turn.has_sides;
-        let Some((rival, side)) = turn.rival.or_else(|| Some((unseen_older(queues, slot, bucket, picker, cx)?, None)))
-        else {
+        let Some((rival, side)) = turn.rival else {
+            let passed = passed_channel(queues, &bucket.parts, Some((slot, picker)), cx);
+            start.passed.extend(passed.map(|other| (other, bucket.amount)));
             start.moves.extend(turn.moves);
             break;
         };
@@ -182,36 +187,6 @@ pub(super) fn move_if_blocked_beside(
         Some(note_denial(queues, slot, &demand, denied))
     });
     blocked_by.map(|blocked_by| hold_back(queues, slot, blocked_by, None, limiter, cx)).is_some()
-}
-
-/// Workers that poll never wait, so nothing shows who wants a heavier channel. Its age stands in for the turn.
-fn unseen_older(
-    queues: &Queues,
-    slot: Slot<Channel>,
-    bucket: &WholeBucket,
-    picker: &Picker<'_>,
-    cx: &mut Context,
-) -> Option<Slot<Channel>> {
-    if picker.dequeue.wait_ms > 0 {
-        return None;
-    }
-    let age = |slot| queues.channel_row(slot).state.pool_entry.map(|entry| ChannelOrder::Oldest.rank(&entry, slot));
-    let of_part = |(part, most): &(Id, u64)| {
-        let (most, sets) = (*most, queues.blocked_sets.closed_by(*part, bucket.amount.saturating_add(1)));
-        sets.take_while(move |(_, set)| matches!(set, BlockedBy::Limit { weight, .. } if *weight <= most))
-    };
-    let sets = bucket.parts.iter().flat_map(of_part).take(LOOKED_AT);
-    let sets = sets.filter_map(|(queue, set)| queues.state(queue).pools.blocked_set(set));
-    let older = |other: &Slot<Channel>| age(*other) < age(slot);
-    let mut others: Vec<_> =
-        sets.flat_map(|set| set.in_order(ChannelOrder::Oldest).take(LOOKED_AT).take_while(older)).collect();
-    cx.work.spend(others.len());
-    others.sort_by_cached_key(|other| age(*other));
-    others.into_iter().take(LOOKED_AT).find(|other| {
-        !wants(&queues.channels, queues.state(picker.queue), picker, *other)
-            && entry_without_claim(queues, *other, cx).is_some()
-            && takers_of(queues, *other, LOOKED_AT, cx).is_empty()
-    })
 }
 
 /// An increment has begun to wait. The next channel goes ahead of it, unless a claim has its turn in that wait queue already.

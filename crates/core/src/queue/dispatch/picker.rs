@@ -8,6 +8,7 @@ use willow_query::{Compiled, Filter, Query};
 use super::{
     channel_order::ChannelOrder,
     consumer_groups::{channel_query, rows_to_tolerate},
+    polls::DeniedChannel,
     pool::Pool,
     turns::Turn,
 };
@@ -67,6 +68,8 @@ pub(in crate::queue) struct Picker<'a> {
     pub(super) list: Option<WholeBucket>,
     /// Buckets in whose lists no other side wants anything.
     pub(super) unopposed: Vec<Id>,
+    /// What limits have denied to it, if it is a poll.
+    pub(super) denied: Vec<DeniedChannel>,
     pub(super) found: BestChannels,
     pub(super) draws: u64,
 }
@@ -116,6 +119,7 @@ impl<'a> Picker<'a> {
             blocked_in_turn: None,
             list: None,
             unopposed: Vec::new(),
+            denied: Vec::new(),
             found: BestChannels::default(),
             draws: 0,
         }

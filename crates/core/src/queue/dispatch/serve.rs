@@ -23,6 +23,7 @@ use super::{
     heavy_items::reserve_after_request,
     oversized_items::start_oversized_rechecks,
     overtaking::reserve_before_increment,
+    polls::keep_for_poll,
     sides::find_taker,
     take_items::Scope,
     takers::{Served, draw_like, receiver, serve_consumer},
@@ -290,7 +291,7 @@ pub(in crate::queue) fn serve_returned(queues: &mut Queues, waiter: WaiterId, li
     }
 }
 
-/// Nothing blocks this waiting claim any more: gives its channel to the consumer that waits longest for it.
+/// Nothing blocks this waiting claim any more: gives its channel to the consumer that waits longest for it, or keeps it for a poll.
 fn serve_ready_claim(queues: &mut Queues, claim: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
     let Some(slot) = queues.waiting_claims.channel_of(claim) else { return limiter.cancel_claim(claim, cx) };
     cx.work.allow_at_least(limits::COMMAND_ROWS_MIN);
@@ -298,7 +299,8 @@ fn serve_ready_claim(queues: &mut Queues, claim: WaiterId, limiter: &mut Limiter
         Taker::Consumer(consumer) => {
             matches!(serve_consumer(queues, consumer, Scope::Only(slot), None, limiter, cx), Served::Items)
         }
-        Taker::Nobody | Taker::AskFrom(_) => false,
+        Taker::Nobody => keep_for_poll(queues, (slot, claim), limiter, cx),
+        Taker::AskFrom(_) => false,
     };
     if !is_taken && cx.has(Feature::TurnsUnderLimits) {
         queues.waiting_claims.give_up(&mut queues.channels, slot, false, cx);

@@ -20,6 +20,7 @@ use super::{
     owners::{owner_before, request_for_lease, want_back_if_wanted},
     pick_channel::pick_channel,
     picker::{Pick, Picker},
+    polls::{kept_channel, note_denied, reserve_for_poll},
     sides::{Candidate, is_served},
     waiting_claims::{claim_of, note_denial},
 };
@@ -210,7 +211,8 @@ pub(in crate::queue) fn take_items(
     if let Some(last) = picker.cursor.filter(|_| !taken.items.is_empty()) {
         cursors.into_iter().for_each(|name| queues.cursors.advance(name, last, cx));
     }
-    taken.scan = picker.scan.map(Box::new);
+    taken.scan = picker.scan.take().map(Box::new);
+    reserve_for_poll(queues, taken.items.len(), &mut picker, limiter, cx);
     taken
 }
 
@@ -247,6 +249,9 @@ fn instead_of(
     let owner = owner_before(queues, picker.queue, picked, picker.dequeue, limiter, cx);
     if let Some(owner) = owner {
         return (owner, false);
+    }
+    if let Some(kept) = kept_channel(queues, picker, limiter, cx) {
+        return (kept, kept == picked);
     }
     match queues.waiting_claims.owed_channel(&queues.channels, &queues.queue_states, picker, cx) {
         Some(owed) if owed != picked => (owed, false),
@@ -289,6 +294,9 @@ fn try_channel(
         let contested = reserve_for_heavier(queues, channel, picker, limiter, cx);
         claim_capacity(queues, channel, limiter, cx).inspect(|_| note_turn(queues, channel, contested, picker, cx))
     };
+    if let Err(BlockedBy::Limit { weight, .. }) = claimed {
+        note_denied(queues, (channel, weight), picker, cx);
+    }
     match claimed {
         Ok((counter, windows)) => return Claim::Granted(counter, windows, list),
         Err(blocked_by) if hold_back(queues, channel, blocked_by, Some(picker), limiter, cx) => {

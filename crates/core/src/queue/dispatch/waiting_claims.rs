@@ -7,14 +7,17 @@
 //! ```
 //! Without this, the channel would only be served if both limits happen to have capacity at the same moment. Channels that
 //! need just one of them would take every bit of capacity. A channel that keeps losing its turn under one limit waits there, too.
-//! If no consumer wants the channel when its claim is ready, the claim is cancelled. The channel is then *owed* the next delivery. Otherwise, an order
-//! with turns would give the capacity that has just added up to whichever channel is next. [`super::lapsed_claims`] cancels it earlier.
+//! If no consumer waits or [polls](super::polls) for the channel when its claim is ready, the claim is cancelled. The channel is then *owed* the next delivery.
+//! Otherwise, an order with turns would give the capacity that has just added up to whichever channel is next. [`super::lapsed_claims`] cancels it earlier.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::Id;
 
-use super::picker::{Picker, may_take};
+use super::{
+    blocked_lists::awaited_by,
+    picker::{Picker, may_take},
+};
 use crate::{
     Context, Feature, WaiterId,
     context::timer::Timer,
@@ -57,6 +60,8 @@ pub(in crate::queue) struct WaitingClaims {
     by_check: BTreeSet<(Option<u64>, Slot<Channel>)>,
     /// Those with [`LimitHistory::is_unwanted`].
     unwanted: BTreeSet<(Slot<QueueRow>, Slot<Channel>)>,
+    /// Those with [`LimitHistory::is_polled`].
+    polled: BTreeSet<(Slot<QueueRow>, Slot<Channel>)>,
     /// Ready channels that have waited for a bucket, and were not tried since.
     released: BTreeSet<(Id, Slot<QueueRow>, Slot<Channel>)>,
     /// When [`Timer::Claims`] is due.
@@ -74,6 +79,7 @@ impl WaitingClaims {
             self.by_bucket.insert((history.bucket, claim));
             self.by_check.insert((history.check_ms, slot));
             self.unwanted.extend(history.is_unwanted.then_some((channel.queue, slot)));
+            self.polled.extend(history.is_polled.then_some((channel.queue, slot)));
         }
     }
 
@@ -87,13 +93,14 @@ impl WaitingClaims {
             self.by_bucket.remove(&(history.bucket, claim));
             self.by_check.remove(&(history.check_ms, slot));
             self.unwanted.remove(&(channel.queue, slot));
+            self.polled.remove(&(channel.queue, slot));
         }
     }
 
     /// A channel has entered a pool, or left one.
     pub(in crate::queue) fn note_released(&mut self, slot: Slot<Channel>, channel: &Channel) {
         let Some(history) = &channel.limit_history else { return };
-        if channel.blocked_by.is_none() && channel.state.pool_entry.is_some() {
+        if channel.blocked_by.is_none() && channel.state.pool_entry.is_some() && history.passed_by.is_none() {
             self.released.insert((history.bucket, channel.queue, slot));
         } else {
             self.released.remove(&(history.bucket, channel.queue, slot));
@@ -143,6 +150,10 @@ impl WaitingClaims {
         self.unwanted.range((queue, Slot::MIN)..=(queue, Slot::MAX)).map(|(_, slot)| *slot).collect()
     }
 
+    pub(super) fn polled(&self, queue: Slot<QueueRow>) -> impl Iterator<Item = Slot<Channel>> {
+        self.polled.range((queue, Slot::MIN)..=(queue, Slot::MAX)).map(|(_, slot)| *slot)
+    }
+
     pub(super) fn check_again(
         &mut self,
         channels: &mut Table<Channel>,
@@ -178,6 +189,7 @@ impl WaitingClaims {
         let mut claim = None;
         self.change_limit_history(channels, slot, bucket, |it| {
             (claim, it.check_ms, it.changes) = (it.waiter.take(), None, it.changes.saturating_add(1));
+            it.is_polled = false;
         });
         self.cancelled.extend(claim);
     }
@@ -235,6 +247,19 @@ impl WaitingClaims {
             .find(|slot| may_take(channels, &states[picker.queue], picker, *slot))
     }
 
+    /// Changes the history of a channel that waits for a bucket, or has waited for one.
+    pub(super) fn update(
+        &mut self,
+        channels: &mut Table<Channel>,
+        slot: Slot<Channel>,
+        change: impl FnOnce(&mut LimitHistory),
+    ) {
+        let channel = &channels[slot];
+        if let Some(bucket) = channel.limit_history.as_ref().map(|it| it.bucket).or_else(|| awaited_by(channel)) {
+            self.change_limit_history(channels, slot, bucket, change);
+        }
+    }
+
     fn change_limit_history(
         &mut self,
         channels: &mut Table<Channel>,
@@ -252,6 +277,9 @@ impl WaitingClaims {
             check_ms: None,
             is_unwanted: false,
             position: None,
+            passed_by: None,
+            is_polled: false,
+            ignored_polls: 0,
         };
         let history = channel.limit_history.get_or_insert_with(|| Box::new(first));
         history.bucket = bucket;

@@ -191,6 +191,15 @@ pub(in crate::queue) struct LimitHistory {
     /// The position of the claim that was ready when no consumer waited. Its next claim gets it back.
     #[serde(rename = "+23 position")]
     pub(in crate::queue) position: Option<WaiterId>,
+    /// The amount of the work that has passed it while no worker waited for it, if it is ready only because of that.
+    #[serde(rename = "+23 passed_by")]
+    pub(in crate::queue) passed_by: Option<u64>,
+    /// Whether its claim waits for a worker that polls.
+    #[serde(rename = "+23 is_polled")]
+    pub(in crate::queue) is_polled: bool,
+    /// So many polls reserve nothing, because none came for the capacity that was kept.
+    #[serde(rename = "+23 ignored_polls")]
+    pub(in crate::queue) ignored_polls: u32,
 }
 
 /// The metadata and taints of a channel.

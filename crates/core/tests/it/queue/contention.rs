@@ -44,6 +44,13 @@ impl Workers {
         }
     }
 
+    /// Takes items until a poll gets none.
+    pub(super) fn poll(&mut self, request: &Dequeue) {
+        while let deliveries @ [_, ..] = &self.bench.take(request.clone())[..] {
+            self.start(deliveries.to_vec());
+        }
+    }
+
     pub(super) fn increment(&mut self, increment: Increment) {
         if let Outcome::Waiting(waiter) = self.bench.apply(increment).expect("it can wait") {
             self.increments.insert(waiter);

@@ -66,6 +66,8 @@ struct Scenario {
     has_holds: bool,
     /// How many each pool has.
     workers: usize,
+    /// The pool whose workers never wait.
+    polling: Option<usize>,
 }
 
 /// A run of a scenario. The data of an item is its number.
@@ -107,7 +109,8 @@ impl Scenario {
         let (is_rate, has_holds) = (draw(4) == 0, draw(6) == 0);
         let is_owner = |stream: &usize| owner.is_some_and(|owner| owner == *stream || draw(2) == 0);
         let owners = (0..streams.len()).filter(is_owner).collect();
-        Self { pools, streams, limit, unit, owners, guarantee: 1 + draw(limit - 3), is_rate, has_holds, workers }
+        let (guarantee, polling) = (1 + draw(limit - 3), (draw(4) == 0).then(|| streams[0].pool));
+        Self { pools, streams, limit, unit, owners, guarantee, is_rate, has_holds, workers, polling }
     }
 
     fn pool_of(&self, stream: usize) -> &Pool {
@@ -124,15 +127,20 @@ impl Scenario {
         if !self.owners.is_empty() {
             add_share_of(&mut bench, "own=true", self.guarantee * unit);
         }
-        let requests = self.pools.iter().enumerate().map(|(number, pool)| Dequeue {
+        let waiting = (0..self.pools.len()).filter(|pool| self.polling != Some(*pool));
+        Workers::new(bench, waiting.flat_map(|pool| vec![self.request(pool); self.workers]))
+    }
+
+    fn request(&self, number: usize) -> Dequeue {
+        let (pool, polls) = (&self.pools[number], self.polling == Some(number));
+        Dequeue {
             queue: Selector::Name(pool.queue.into()),
             max_items: pool.max_items,
             lease_ms: Some(3_600_000),
-            wait_ms: 3_600_000,
-            batch: pool.takes_batches.then(|| Box::new(BatchOptions { fill_ms: FILL_MS, key: None })),
+            wait_ms: if polls { 0 } else { 3_600_000 },
+            batch: (pool.takes_batches && !polls).then(|| Box::new(BatchOptions { fill_ms: FILL_MS, key: None })),
             ..worker(&format!("workers in [{number}, {}]", number + usize::from(pool.overlaps)), pool.order.clone())
-        });
-        Workers::new(bench, requests.flat_map(|request| vec![request; self.workers]))
+        }
     }
 
     /// The first pool of the side that gets the items of a stream.
@@ -172,6 +180,7 @@ impl Scenario {
         };
         self.workers == ALWAYS_WAITING
             && !self.has_holds
+            && self.polling.is_none()
             && !self.has_overlap(stream)
             && (0..self.streams.len()).filter(|other| self.side_of(*other) == self.side_of(stream)).all(is_plain)
     }
@@ -242,6 +251,10 @@ impl Run<'_> {
             let stream = self.streams[data(&done).parse::<usize>().expect("a number")];
             let queue = Selector::Name(scenario.pool_of(stream).queue.into());
             self.workers.bench.logged.call(Ack { queue, items: vec![of(&done)] });
+            self.receive();
+        }
+        if let Some(pool) = scenario.polling {
+            self.workers.poll(&scenario.request(pool));
             self.receive();
         }
         for ms in [FILL_MS, 10 + draw(20)] {

@@ -34,6 +34,17 @@ fn with_heavy_items(version: LogVersion, weights: impl IntoIterator<Item = u32>)
     (bench, running)
 }
 
+/// A poll for the heavy items is denied before and after a light one has passed them, so it reserves.
+fn reserve_by_polls(bench: &mut Bench, order: &Order) {
+    let (heavy, light) = (request(r#"kind = "heavy""#, order, 0), request(r#"kind = "light""#, order, 0));
+    assert!(bench.take(heavy.clone()).is_empty());
+    let passing = bench.take(light.clone());
+    assert_eq!(passing.len(), 1, "{order:?}: a single poll reserves nothing");
+    bench.ack(&passing[0]);
+    bench.enqueue(item("pool=db kind=light tenant=l", "light"));
+    assert!(bench.take(heavy).is_empty() && bench.take(light).is_empty(), "{order:?}");
+}
+
 /// Handles each deadline at its time, as a node does.
 fn pass(bench: &mut Bench, ms: u64) {
     (0..ms / 1000).for_each(|_| bench.logged.pass(1000));
@@ -85,7 +96,7 @@ fn polls_keep_a_reservation_and_renew_one_that_has_lapsed() {
     for (order, every_ms) in orders().into_iter().flat_map(|order| [9000, 60_000].map(|ms| (order.clone(), ms))) {
         let (mut bench, running) = with_heavy_items(LogVersion::NEWEST, [20]);
         let (all, light) = (request("", &order, 0), request(r#"kind = "light""#, &order, 0));
-        assert!(bench.take(request(r#"kind = "heavy""#, &order, 0)).is_empty() && bench.take(light.clone()).is_empty());
+        reserve_by_polls(&mut bench, &order);
         for _ in 0..10 {
             pass(&mut bench, every_ms);
             assert!(every_ms > GRACE_MS || bench.take(light.clone()).is_empty(), "{order:?}: it has lapsed");

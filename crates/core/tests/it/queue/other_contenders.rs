@@ -410,15 +410,3 @@ fn holds_pass_a_reservation_that_waits_for_an_item_in_flight() {
     assert_eq!(workers.starts, ["heavy"]);
     check_replay_and_restore(&mut workers.bench.logged, 1);
 }
-
-#[test]
-fn a_poll_preempts_nothing_that_a_waiting_worker_would_get() {
-    for (has_waiting_borrower, waiting_claims) in [(false, 1), (true, 0)] {
-        let mut bench = with_owner_and_borrower(Limit::At(1), Some(1), 1);
-        assert_eq!(bench.take(worker_of("b", &Order::Priority)).len(), 1);
-        let mut workers = Workers::new(bench, has_waiting_borrower.then(|| worker_of("b", &Order::Priority)));
-        assert!(workers.bench.take(Dequeue { wait_ms: 0, ..worker_of("own", &Order::Priority) }).is_empty());
-        let denied = workers.bench.apply(Increment { wait_ms: 0, ..waiting_increment() }).expect_err("it is full");
-        assert!(format!("{denied:?}").contains(&format!("waiting: {waiting_claims}")), "{denied:?}");
-    }
-}

@@ -314,7 +314,12 @@ fn the_reservations_of_many_tenants_lapse_at_once() {
     for (kind, weight) in [("heavy", 2), ("light", 1)] {
         let new = |at| with(item(&format!("tenant={at} kind={kind}"), "x"), |it| it.weight = Some(weight));
         bench.try_enqueue((0..TENANTS).map(new).collect());
-        assert_eq!(drain(&mut bench, kind), 0, "{kind}");
+        // A worker that wants both gives the heavy items their turns.
+        assert_eq!(
+            (0..30).map(|_| take(&mut bench, kind, Dequeue { query: Query::default(), ..poll(kind) })).sum::<usize>(),
+            0,
+            "{kind}"
+        );
     }
     for _ in 0..22 {
         bench.logged.now_ms += 1000;

@@ -61,6 +61,8 @@ pub(super) struct Model {
     pub(super) updated: Option<(Id, u64, i32)>,
     /// Requests of this step that got nothing.
     pub(super) unserved: Vec<Take>,
+    /// How many empty polls have wanted each item while a limit blocked it.
+    pub(super) denied_polls: BTreeMap<Id, u32>,
     /// Waiting workers, and whether the leader knows that they are connected.
     pub(super) waiting: BTreeMap<WaiterId, (Take, bool)>,
     /// The requests of producers.
@@ -227,6 +229,7 @@ impl Model {
             delivered: vec![],
             updated: None,
             unserved: vec![],
+            denied_polls: BTreeMap::new(),
             waiting: BTreeMap::new(),
             sent: vec![],
             fired: vec![],

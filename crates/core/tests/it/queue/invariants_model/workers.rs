@@ -283,8 +283,9 @@ impl Model {
     pub(super) fn check_idle(&mut self, take: Take) -> Checked {
         let is_waiting = |item: &&ItemView| item.state == ItemState::Waiting;
         // Capacity may be reserved for these.
-        let has_reservations =
-            !self.limits.waiting.is_empty() || self.seen.iter().filter(is_waiting).any(|item| item.options.weight > 1);
+        let has_reservations = !self.limits.waiting.is_empty()
+            || self.seen.iter().filter(is_waiting).any(|item| item.options.weight > 1)
+            || self.may_keep_for_other_poll(take);
         for channel in (0..CHANNELS).map(|number| Channel { queue: take.queue, number }).filter(|of| take.matches(*of))
         {
             // The model does not know the order within a channel. What withholds the lightest item withholds all.
@@ -302,7 +303,22 @@ impl Model {
             let causes = [self.barriers(channel, take), self.blocking_limits(id)].concat();
             ensure!(has_reservations || !causes.is_empty(), "progress: {take:?} has left {id} of {channel:?}");
             causes.into_iter().for_each(|cause| self.mark(cause, [id]));
+            if take.mode != TakeMode::Wait && self.barriers(channel, take).is_empty() {
+                *self.denied_polls.entry(id).or_default() += 1;
+            }
         }
         Ok(())
+    }
+
+    /// Whether polls have asked for an item that this worker cannot take: once for one of the share, or else ten times.
+    fn may_keep_for_other_poll(&self, take: Take) -> bool {
+        self.denied_polls.iter().any(|(id, polls)| {
+            let channel = self.known[id].channel;
+            let is_own =
+                channel.queue == take.queue && take.matches(channel) && self.barriers(channel, take).is_empty();
+            !is_own
+                && (channel.number == 0 || *polls >= 10)
+                && self.items_of(channel).any(|item| item.state == ItemState::Waiting)
+        })
     }
 }

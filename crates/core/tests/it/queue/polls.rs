@@ -1,0 +1,219 @@
+//! Workers that only poll get the capacity that is due to them, and keep little of it idle.
+
+use willow_core::{
+    limiter::{Increment, Limit},
+    queue::{Dequeue, Order},
+};
+use willow_model::bugs::{self, Bug};
+
+use super::contention::{Workers, add_share, add_share_of, limited_to, orders};
+use crate::support::{
+    check_replay_and_restore, kv,
+    queue::{Bench, config, data, dequeue, item, with},
+};
+
+fn request(kind: &str, order: &Order, wait_ms: u64) -> Dequeue {
+    Dequeue { order: order.clone(), lease_ms: Some(3_600_000), ..dequeue(&format!("kind = \"{kind}\""), 1, wait_ms) }
+}
+
+fn poll(kind: &str) -> Dequeue {
+    request(kind, &Order::Priority, 0)
+}
+
+fn add_light(bench: &mut Bench, count: usize) {
+    bench.try_enqueue(vec![item("pool=db api=true kind=light tenant=l", "light"); count]);
+}
+
+fn hold(amount: u64) -> Increment {
+    let (owner, within, costs) = Default::default();
+    Increment { key_values: kv("pool=db"), amount, hold_ttl_ms: Some(250), wait_ms: 0, owner, within, costs }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Polled {
+    Heavy,
+    Share,
+    TwoLimits,
+}
+
+/// How light items start that keep a limit of 3 full.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Others {
+    Wait,
+    Poll,
+}
+
+/// The number of light items that end before the polled one starts, at most 100.
+fn ended_before(polled: Polled, others: Others, order: &Order) -> usize {
+    let mut bench = limited_to(3);
+    bench.rule("api", "api=true", 3);
+    add_share(&mut bench, "own=true");
+    add_light(&mut bench, 3);
+    let mut running = bench.take(Dequeue { max_items: 3, ..poll("light") });
+    let keys =
+        format!("pool=db kind=polled tenant=p own={} api={}", polled == Polled::Share, polled == Polled::TwoLimits);
+    bench.enqueue(with(item(&keys, "polled"), |it| it.weight = Some(if polled == Polled::Heavy { 3 } else { 1 })));
+    add_light(&mut bench, 200);
+    let mut workers = Workers::new(bench, (others == Others::Wait).then(|| request("light", order, 3_600_000)));
+    for ended in 0..100 {
+        if !workers.bench.take(request("polled", order, 0)).is_empty() {
+            check_replay_and_restore(&mut workers.bench.logged, ended as u64);
+            return ended;
+        }
+        workers.bench.logged.pass(500);
+        workers.bench.ack(&running.remove(0));
+        workers.receive();
+        running.append(&mut workers.running);
+        if others == Others::Poll {
+            running.extend(workers.bench.take(request("light", order, 0)));
+        }
+    }
+    100
+}
+
+#[test]
+fn a_polled_item_starts_although_others_take_each_slot_at_once() {
+    for (order, others) in
+        orders().into_iter().flat_map(|order| [Others::Wait, Others::Poll].map(|it| (order.clone(), it)))
+    {
+        assert_eq!(ended_before(Polled::Share, others, &order), 1, "{order:?}, {others:?}");
+        assert_eq!(ended_before(Polled::Heavy, others, &order), 4, "{order:?}, {others:?}");
+        let ended = ended_before(Polled::TwoLimits, others, &order);
+        assert!(ended <= 11, "{order:?}: {ended}");
+    }
+}
+
+#[test]
+fn failure_168_the_scenario_catches_capacity_that_is_gone_before_each_poll() {
+    bugs::switch(Some(Bug::NothingKeptForPolls));
+    let ended = [Polled::Heavy, Polled::Share].map(|polled| ended_before(polled, Others::Poll, &Order::Priority));
+    bugs::switch(None);
+    assert_eq!(ended, [100, 100]);
+}
+
+#[test]
+fn a_polled_heavy_item_starts_among_holds() {
+    let mut bench = limited_to(3);
+    bench.apply(hold(1)).expect("it has capacity");
+    bench.enqueue(with(item("pool=db kind=heavy", "heavy"), |it| it.weight = Some(3)));
+    let started = (0..10).position(|_| {
+        bench.logged.pass(200);
+        let _may_be_refused = bench.apply(hold(1));
+        bench.logged.pass(1);
+        !bench.take(poll("heavy")).is_empty()
+    });
+    assert_eq!(started, Some(3));
+}
+
+#[test]
+fn a_polled_item_starts_among_holds_that_keep_waiting() {
+    let mut workers = Workers::new(limited_to(1), []);
+    let waiting = || Increment { wait_ms: 600_000, ..hold(1) };
+    (0..3).for_each(|_| workers.increment(waiting()));
+    workers.bench.enqueue(item("pool=db kind=polled", "polled"));
+    let started = (0..40).position(|_| {
+        workers.bench.logged.pass(251);
+        workers.increment(waiting());
+        !workers.bench.take(poll("polled")).is_empty()
+    });
+    assert!(started.is_some_and(|polls| (10..15).contains(&polls)), "{started:?}");
+    check_replay_and_restore(&mut workers.bench.logged, 4);
+}
+
+/// One of three slots is kept for the poll of a share, and two are in use by light items.
+fn with_kept_slot(mut bench: Bench) -> (Workers, Vec<willow_core::queue::Delivery>) {
+    add_share(&mut bench, "kind=own");
+    add_light(&mut bench, 200);
+    let mut workers = Workers::new(bench, [request("light", &Order::Priority, 3_600_000)]);
+    workers.bench.enqueue(item("pool=db kind=own", "own"));
+    assert!(workers.bench.take(poll("own")).is_empty());
+    let mut running = std::mem::take(&mut workers.running);
+    workers.bench.ack(&running.remove(0));
+    workers.receive();
+    assert_eq!(workers.starts.len(), 3, "the slot is kept");
+    (workers, running)
+}
+
+#[test]
+fn others_get_the_capacity_beside_what_is_kept() {
+    let (mut workers, running) = with_kept_slot(limited_to(3));
+    let denied = workers.bench.apply(hold(1)).expect_err("the slot is kept");
+    assert!(format!("{denied:?}").contains("waiting: 1"), "{denied:?}");
+    check_replay_and_restore(&mut workers.bench.logged, 1);
+    running.iter().for_each(|delivery| workers.bench.ack(delivery));
+    workers.receive();
+    assert_eq!(workers.running.len(), 2);
+    assert_eq!(workers.bench.take(poll("own")).iter().map(data).collect::<Vec<_>>(), ["own"]);
+}
+
+#[test]
+fn a_worker_that_polls_too_rarely_keeps_capacity_idle_after_one_poll_in_eleven() {
+    let (mut workers, mut running) = with_kept_slot(limited_to(3));
+    let mut idle = Vec::new();
+    for _ in 0..22 {
+        (0..30).for_each(|_| workers.bench.logged.pass(1000));
+        workers.receive();
+        running.append(&mut workers.running);
+        assert_eq!(running.len(), 3, "it has lapsed");
+        assert!(workers.bench.take(poll("own")).is_empty());
+        workers.bench.ack(&running.remove(0));
+        workers.receive();
+        idle.push(workers.running.is_empty());
+    }
+    assert_eq!(idle.iter().filter(|is_idle| **is_idle).count(), 2, "{idle:?}");
+    check_replay_and_restore(&mut workers.bench.logged, 2);
+}
+
+#[test]
+fn nothing_is_kept_for_a_worker_that_has_waited_after_its_poll() {
+    let mut bench = limited_to(1);
+    add_share(&mut bench, "kind=own");
+    add_light(&mut bench, 2);
+    let running = bench.take(poll("light"));
+    bench.enqueue(item("pool=db kind=own", "own"));
+    assert!(bench.take(poll("own")).is_empty());
+    bench.wait(request("own", &Order::Priority, 60_000));
+    bench.cancel();
+    bench.ack(&running[0]);
+    assert_eq!(bench.take(poll("light")).len(), 1);
+}
+
+#[test]
+fn a_polled_heavy_item_starts_under_a_rate_limit_that_others_use_up() {
+    let mut bench = Bench::new(config());
+    bench.rule_with("db", "pool=db", Limit::new(Some(5), Some(1000)));
+    add_light(&mut bench, 2);
+    assert_eq!(bench.take(Dequeue { max_items: 2, ..poll("light") }).len(), 2);
+    bench.enqueue(with(item("pool=db kind=heavy", "heavy"), |it| it.weight = Some(5)));
+    add_light(&mut bench, 200);
+    let mut workers = Workers::new(bench, [request("light", &Order::Priority, 3_600_000)]);
+    let started = (0..50).any(|_| {
+        (0..3).for_each(|_| workers.bench.logged.pass(100));
+        workers.receive();
+        !workers.bench.take(poll("heavy")).is_empty()
+    });
+    assert!(started && workers.starts.len() <= 15, "{}", workers.starts.len());
+    check_replay_and_restore(&mut workers.bench.logged, 3);
+}
+
+/// Whether such a claim is ready depends on its being in the wait queue, where it hides a hold that is within the guarantee.
+#[test]
+fn capacity_is_kept_for_an_item_beyond_its_guarantee_ahead_of_a_hold_of_its_share() {
+    let mut bench = limited_to(4);
+    add_share_of(&mut bench, "own=true", 2);
+    let own_hold = || Increment { key_values: kv("pool=db own=true"), hold_ttl_ms: Some(600_000), ..hold(1) };
+    bench.apply(own_hold()).expect("it has capacity");
+    add_light(&mut bench, 4);
+    let running = bench.take(Dequeue { max_items: 3, ..poll("light") });
+    bench.enqueue(with(item("pool=db own=true kind=heavy", "heavy"), |it| it.weight = Some(2)));
+    assert!(bench.take(poll("heavy")).is_empty());
+    bench.ack(&running[0]);
+    bench.apply(Increment { hold_ttl_ms: Some(600_000), ..hold(1) }).expect("it passes the item");
+    assert!(bench.take(poll("heavy")).is_empty());
+    let mut workers = Workers::new(bench, []);
+    workers.increment(Increment { wait_ms: 600_000, ..own_hold() });
+    running[1..].iter().for_each(|delivery| workers.bench.ack(delivery));
+    workers.receive();
+    assert_eq!((workers.bench.take(poll("heavy")).len(), workers.waiting_increments()), (1, 1));
+    check_replay_and_restore(&mut workers.bench.logged, 5);
+}
