@@ -58,10 +58,11 @@ impl Limiter {
         waiter: Option<WaiterId>,
         cx: &mut Context,
     ) -> Result<Box<[Id]>, Denied> {
+        let has_capacity = waiter.is_some_and(|claim| self.has_kept_capacity(claim, demand, cx.now_ms));
         let waiter = waiter.and_then(|waiter| Some((waiter, self.leave_lines_to_claim(waiter)?)));
         let target = self.target_for(key_values, demand, cx.now_ms);
         let age = waiter.map_or(NEWCOMER, |(waiter, _)| waiter);
-        if let Some(applied) = self.first_blocking(&target, age) {
+        if let Some(applied) = self.first_blocking(&target, age).filter(|_| !has_capacity) {
             let Some((_, slot)) = waiter else {
                 // It has to wait for a full bucket anyway, and reserves nothing in the others meanwhile.
                 let full = cx.has(Feature::BestItemFirst).then(|| self.first_full(&target)).flatten();
@@ -215,6 +216,12 @@ impl Limiter {
 
     pub(crate) fn is_kept(&self, claim: WaiterId) -> bool {
         self.waiters.by_key(&claim).and_then(|waiter| waiter.lines.as_ref()).is_some_and(|lines| lines.is_kept)
+    }
+
+    /// Whether just this demand is kept for a claim, and still fits. Then no waiter goes first.
+    fn has_kept_capacity(&self, claim: WaiterId, demand: &Demand, now_ms: u64) -> bool {
+        let waiter = self.waiters.by_key(&claim).filter(|waiter| self.is_kept(claim) && waiter.demand() == *demand);
+        waiter.is_some_and(|waiter| self.first_blocking(&self.target_of_waiter(waiter, now_ms), claim).is_none())
     }
 
     pub(in crate::limiter) fn link_kept_claim(&mut self, slot: Slot<Waiter>) {

@@ -151,7 +151,7 @@ impl Limiter {
     /// Whether a waiter in the wait queue of this limit goes before a request of this age.
     pub(in crate::limiter) fn is_behind(&self, target: &Target, applied: AppliedLimit, age: WaiterId) -> bool {
         let Some(bucket) = applied.bucket.map(|bucket| self.buckets.get(bucket)) else { return false };
-        if bucket.line.as_ref().is_none_or(|line| line.blocked_here.is_empty()) {
+        if bucket.line.as_ref().is_none_or(|line| line.blocked_here.is_empty() || line.kept.contains(age)) {
             return false;
         }
         let first = self.first_entitled(bucket, target.now_ms);

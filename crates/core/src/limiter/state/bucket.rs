@@ -100,9 +100,13 @@ impl KeptClaims {
         self.amounts.len()
     }
 
+    pub(in crate::limiter) fn contains(&self, claim: WaiterId) -> bool {
+        self.amounts.contains_key(&claim)
+    }
+
     /// The amount and the number of the claims, unless the request of this age is one of them: each was ready beside the others.
     pub(in crate::limiter) fn kept_from(&self, age: WaiterId) -> (u128, usize) {
-        if self.amounts.contains_key(&age) { (0, 0) } else { (self.total, self.len()) }
+        if self.contains(age) { (0, 0) } else { (self.total, self.len()) }
     }
 }
 

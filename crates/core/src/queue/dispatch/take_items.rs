@@ -197,8 +197,8 @@ pub(in crate::queue) fn take_items(
             break;
         };
         queues.update_channel(channel, limiter, cx);
-        if let Some(bucket) = list.filter(|_| queues.channel_row(channel).state.pool_entry.is_some()) {
-            queues.waiting_claims.remember_limit(&mut queues.channels, channel, bucket);
+        if let Some(bucket) = list.filter(|_| queues.channel_row(channel).items() > 1) {
+            queues.waiting_claims.keep_listed(&mut queues.channels, channel, bucket);
         }
         want_back_if_wanted(queues, channel, limiter, cx);
         picker.took(channel, queues.channels.get(channel), stop);

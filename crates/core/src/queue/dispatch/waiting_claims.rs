@@ -280,11 +280,18 @@ impl WaitingClaims {
             passed_by: None,
             is_polled: false,
             ignored_polls: 0,
+            stays_listed: false,
         };
         let history = channel.limit_history.get_or_insert_with(|| Box::new(first));
         history.bucket = bucket;
         change(history);
         self.insert(slot, channel);
+    }
+
+    /// Keeps a channel whose item has started in the list of a bucket, also if it has no next item yet.
+    pub(super) fn keep_listed(&mut self, channels: &mut Table<Channel>, slot: Slot<Channel>, bucket: Id) {
+        let stays_listed = channels[slot].state.pool_entry.is_none();
+        self.change_limit_history(channels, slot, bucket, |history| history.stays_listed = stays_listed);
     }
 
     /// Remembers which limit has blocked a channel, because the next one may be another.

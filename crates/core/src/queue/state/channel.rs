@@ -20,7 +20,7 @@ use willow_model::{Id, KeyValues, Value, ValueRef, reserved};
 
 use super::{
     positions::is_before_priorities,
-    rows::{BlockedBy, Channel, ChannelState, Item, PoolEntry, PoolKey, QueueRow},
+    rows::{BlockedBy, Channel, ChannelState, Item, LimitHistory, PoolEntry, PoolKey, QueueRow},
     tables::QueueStates,
     waiting_items::count_waiting_items_of,
 };
@@ -96,7 +96,8 @@ impl Queues {
             return self.remove_channel(slot, limiter);
         }
         let entry = entry_of_next_item(self.channel_row(slot), &self.items);
-        if entry.is_none() {
+        let is_between_items = |it: &LimitHistory| it.stays_listed && it.waiter.is_none();
+        if entry.is_none() && !channel.limit_history.as_deref().is_some_and(is_between_items) {
             self.waiting_claims.cancel(&mut self.channels, slot);
         }
         let channel = self.channel_row(slot);

@@ -200,6 +200,9 @@ pub(in crate::queue) struct LimitHistory {
     /// So many polls reserve nothing, because none came for the capacity that was kept.
     #[serde(rename = "+23 ignored_polls")]
     pub(in crate::queue) ignored_polls: u32,
+    /// Whether it returns to the list of the bucket with its next item, which has to wait for the one in flight.
+    #[serde(rename = "+23 stays_listed")]
+    pub(in crate::queue) stays_listed: bool,
 }
 
 /// The metadata and taints of a channel.

@@ -478,6 +478,24 @@ fn urgent_items_go_first_behind_thousands_that_another_limit_blocks() {
 }
 
 #[test]
+fn a_queue_whose_only_channel_is_in_strict_order_gets_its_turns() {
+    let mut bench = limited_to(0);
+    bench.logged.call(CreateQueue { name: "b".into(), key_values: None, config: config() });
+    bench.try_enqueue(vec![with(item("pool=db", "q"), |it| it.in_order = Some(true)); 20]);
+    bench.logged.call(Enqueue { queue: Selector::Name("b".into()), items: vec![item("pool=db", "b"); 20] });
+    let request = |name: &str| Dequeue { queue: Selector::Name(name.into()), ..worker("", Order::Priority) };
+    let mut workers = Workers::new(bench, ["q", "b"].map(request));
+    workers.bench.set_limit("db", 1);
+    for _ in 0..12 {
+        workers.receive();
+        let done = workers.running.remove(0);
+        workers.bench.logged.call(queue::Ack { queue: Selector::Name(data(&done).into()), items: vec![of(&done)] });
+    }
+    assert_eq!(workers.starts.concat(), "qb".repeat(6));
+    check_replay_and_restore(&mut workers.bench.logged, 1);
+}
+
+#[test]
 fn forty_queues_get_equal_turns() {
     let mut bench = limited_to(0);
     let names: Vec<_> = (0..40).map(|number| format!("q{number}")).collect();
