@@ -435,7 +435,7 @@ type CanRequest struct {
 	Space string `json:"space,omitzero"`
 	// The queue.
 	Queue string `json:"queue,omitzero"`
-	// The key values of the resource. Without this, the question is about everything.
+	// The key values of the resource. Without this, a grant for any of them suffices.
 	KeyValues KV `json:"key_values,omitzero"`
 }
 

@@ -539,7 +539,7 @@ class CanRequest(TypedDict):
     """
 
     key_values: NotRequired[KeyValues]
-    """The key values of the resource. Without this, the question is about everything."""
+    """The key values of the resource. Without this, a grant for any of them suffices."""
 
     permission: str
     """The permission."""

@@ -415,7 +415,7 @@ export interface CanRequest {
    * access control.
    */
   identity?: string;
-  /** The key values of the resource. Without this, the question is about everything. */
+  /** The key values of the resource. Without this, a grant for any of them suffices. */
   key_values?: KeyValues;
   /** The permission. */
   permission: string;

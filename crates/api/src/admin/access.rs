@@ -318,7 +318,7 @@ pub struct CanRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub queue: Option<String>,
-    /// The key values of the resource. Without this, the question is about everything.
+    /// The key values of the resource. Without this, a grant for any of them suffices.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>))]
     pub key_values: Option<KeyValuesInput>,
