@@ -2,6 +2,6 @@ module github.com/willow-project/willow/examples/worker
 
 go 1.26
 
-require github.com/willow-project/willow/clients/go v0.0.0-20270103043149-7add1e94f1f9
+require github.com/willow-project/willow/clients/go v0.0.0-20270103114034-a762cff94efb
 
 replace github.com/willow-project/willow/clients/go => ../../clients/go

@@ -3,7 +3,7 @@ module github.com/willow-project/willow/clients/go/otelwillow
 go 1.26.0
 
 require (
-	github.com/willow-project/willow/clients/go v0.0.0-20270103043149-7add1e94f1f9
+	github.com/willow-project/willow/clients/go v0.0.0-20270103114034-a762cff94efb
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
 	go.opentelemetry.io/otel/trace v1.48.0
