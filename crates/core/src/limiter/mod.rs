@@ -36,7 +36,10 @@ pub(crate) use admission::claim::Denied;
 pub(crate) use admission::loans::BlockedWork;
 pub use admission::loans::{BucketUsage, GetLoans, GlobalBucket, LoanReport, SetLoans};
 pub(crate) use admission::preemption::NextItem;
-pub(crate) use admission::{watch::PassedWatch, whole_buckets::WholeBucket};
+pub(crate) use admission::{
+    watch::{OvertakenWatch, PassedWatch},
+    whole_buckets::WholeBucket,
+};
 pub use command::Command;
 pub use commands::check::{Check, CheckEntry, WindowBound};
 pub use commands::create_override::CreateOverride;
@@ -131,7 +134,7 @@ pub struct Limiter {
     new_bucket_ids: Vec<BucketId>,
     watch_events: Vec<admission::watch::WatchEvent>,
     /// See [`Limiter::note_overtaken_watches`].
-    overtaken_watches: Vec<(BucketId, u64)>,
+    overtaken_watches: Vec<OvertakenWatch>,
     /// See [`Limiter::note_passed_watches`].
     passed_watches: Vec<PassedWatch>,
     /// Watched buckets whose jobs may have to be added or removed.

@@ -42,6 +42,16 @@ pub(in crate::limiter) enum WatchEvent {
     Gone(BucketId, u64),
 }
 
+/// An increment or a check has counted in a bucket that the queue watches.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OvertakenWatch {
+    pub(crate) bucket: BucketId,
+    pub(crate) amount: u64,
+    /// The most that may be reserved. Under a global concurrency limit, more would deadlock running items that take holds: see
+    /// [`Limiter::first_in_line`].
+    pub(crate) most: u64,
+}
+
 /// An increment has begun to wait for a bucket that the queue watches.
 #[derive(Debug)]
 pub(crate) struct PassedWatch {
@@ -125,21 +135,24 @@ impl Limiter {
         id.and_then(|id| self.known_buckets.get(&id)).is_some_and(|known| !known.weights.is_empty())
     }
 
-    /// An increment or a check counts. Notes each watched bucket, and its amount there, so that the queue can reserve capacity for a
-    /// heavier item. A calendar period frees everything at once, and under a global concurrency limit, a reservation would deadlock
-    /// running items that take holds: see [`Limiter::first_in_line`].
+    /// An increment or a check counts. Notes each watched bucket, so that the queue can reserve capacity for an item. A calendar period
+    /// frees everything at once.
     pub(in crate::limiter) fn note_overtaken_watches(&mut self, limits: &[AppliedLimit], cx: &mut Context) {
         if self.known_buckets.is_empty() || !cx.has(Feature::HeavyItemsInWindows) {
             return;
         }
         let may_reserve = |applied: &&AppliedLimit| match self.rule_set.terms(applied.limit) {
             terms if applied.begun.is_some() => terms.limit.calendar().is_none(),
-            terms => terms.denies() && cx.has(Feature::BestItemFirst) && !self.is_global(applied.limit),
+            terms => terms.denies() && cx.has(Feature::BestItemFirst),
         };
         let limits: Vec<_> = limits.iter().filter(may_reserve).collect();
         for (slot, amount) in self.competing_in(limits.into_iter(), cx) {
-            let bucket = self.buckets.get(slot).line.as_ref().and_then(|line| line.bucket_id);
-            self.overtaken_watches.extend(bucket.map(|bucket| (bucket, amount)));
+            let of = self.buckets.get(slot);
+            let limit = self.bucket_around(of).map_or(of.limit, |(limit, _)| limit);
+            let is_capped = self.is_global(limit) && self.rule_set.terms(limit).limit.per_ms().is_none();
+            let most = if is_capped { amount } else { u64::MAX };
+            let bucket = of.line.as_ref().and_then(|line| line.bucket_id);
+            self.overtaken_watches.extend(bucket.map(|bucket| OvertakenWatch { bucket, amount, most }));
         }
     }
 
@@ -228,7 +241,7 @@ impl Limiter {
         owed
     }
 
-    pub(crate) fn take_overtaken_watches(&mut self) -> Vec<(BucketId, u64)> {
+    pub(crate) fn take_overtaken_watches(&mut self) -> Vec<OvertakenWatch> {
         std::mem::take(&mut self.overtaken_watches)
     }
 

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Context, Feature,
-    limiter::Limiter,
+    limiter::{Limiter, OvertakenWatch},
     queue::{
         Queues,
         state::rows::{BlockedBy, Channel, PoolEntry},
@@ -86,12 +86,12 @@ pub(super) fn reserve_for_heavier(
 /// One for which no worker waits needs a poll first.
 pub(super) fn reserve_after_request(
     queues: &mut Queues,
-    (bucket, amount): (Id, u64),
+    OvertakenWatch { bucket, amount, most }: OvertakenWatch,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
     if cx.has(Feature::BestItemFirst)
-        && let Some(passed) = passed_channel(queues, &[(bucket, u64::MAX)], None, cx)
+        && let Some(passed) = passed_channel(queues, &[(bucket, most)], None, cx)
     {
         show_to_polls(queues, passed, amount, limiter);
     }
@@ -100,6 +100,7 @@ pub(super) fn reserve_after_request(
         let row = queues.channel_row(*slot);
         let Some(by @ BlockedBy::Limit { weight, .. }) = row.blocked_by else { return false };
         weight > amount
+            && weight <= most
             && queues.state(row.queue).pools.is_closed(by)
             && entry_without_claim(queues, *slot, cx).is_some()
     });

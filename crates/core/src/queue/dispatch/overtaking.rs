@@ -103,6 +103,10 @@ pub(super) fn compare(
     let stopped = buckets
         .iter()
         .find_map(|bucket| compare_under(queues, (entrant, picker), (bucket, &buckets), &mut start, limiter, cx));
+    for bucket in buckets.iter().filter(|bucket| stopped.is_none() && has_others(queues, slot, bucket)) {
+        let passed = passed_channel(queues, &bucket.parts, Some((slot, picker)), cx);
+        start.passed.extend(passed.map(|other| (other, bucket.amount)));
+    }
     cx.work.end_own(outer);
     stopped.unwrap_or(Verdict::Claim(start))
 }
@@ -123,8 +127,6 @@ fn compare_under(
         let turn = turn_of(queues, entrant, picker, bucket, cx);
         start.stays_listed |= turn.has_sides;
         let Some((rival, side)) = turn.rival else {
-            let passed = passed_channel(queues, &bucket.parts, Some((slot, picker)), cx);
-            start.passed.extend(passed.map(|other| (other, bucket.amount)));
             start.moves.extend(turn.moves);
             break;
         };

@@ -26,13 +26,14 @@ use crate::{
     limiter::{Limiter, WholeBucket},
     paging::draw::mix,
     queue::{
-        Queues,
+        Queues, ROW_CHANGED,
         state::{
             pauses::pause_of,
             rows::{BlockedBy, Channel},
         },
     },
     table::Slot,
+    types::dequeue::Order,
 };
 
 /// The most sets of a bucket that are looked at, and the most channels of each.
@@ -58,7 +59,7 @@ fn has_waiting_worker(queues: &Queues, slot: Slot<Channel>, cx: &mut Context) ->
     !takers_of(queues, slot, COMPARED_MAX, cx).is_empty()
 }
 
-/// A blocked channel for which no worker waits, and that an increment passes, or else the item that a consumer is about to take. It might be
+/// The oldest blocked channel for which no worker waits, and that an increment passes, or else the item that a consumer is about to take. It might be
 /// its turn, unless that consumer wants it too, or priorities decide.
 pub(super) fn passed_channel(
     queues: &Queues,
@@ -75,7 +76,8 @@ pub(super) fn passed_channel(
     let ahead = |(queue, set)| {
         let ranked = item.filter(|(_, picker)| queue == picker.queue && picker.dequeue.is_ranked());
         let before = ranked.and_then(|(slot, _)| rank_of(queues, slot));
-        let channels = queues.state(queue).pools.blocked_set(set)?.in_order(ChannelOrder::Priority).take(LOOKED_AT);
+        let order = if before.is_some() { ChannelOrder::Priority } else { ChannelOrder::Oldest };
+        let channels = queues.state(queue).pools.blocked_set(set)?.in_order(order).take(LOOKED_AT);
         Some(channels.take_while(move |other| before.is_none() || rank_of(queues, *other) < before).enumerate())
     };
     let mut others: Vec<_> = parts.iter().flat_map(of_part).take(LOOKED_AT).filter_map(ahead).flatten().collect();
@@ -83,7 +85,8 @@ pub(super) fn passed_channel(
     others.retain(|(_, other)| {
         item.is_none_or(|(_, picker)| !wants(&queues.channels, queues.state(picker.queue), picker, *other))
     });
-    others.sort_by_cached_key(|(position, other)| (*position, rank_of(queues, *other)));
+    let age = |slot| queues.channel_row(slot).state.pool_entry.map(|entry| ChannelOrder::Oldest.rank(&entry, slot));
+    others.sort_by_cached_key(|(position, other)| (*position, age(*other)));
     let mut others = others.into_iter().map(|(_, other)| other).take(LOOKED_AT);
     others.find(|other| entry_without_claim(queues, *other, cx).is_some() && !has_waiting_worker(queues, *other, cx))
 }
@@ -129,39 +132,72 @@ pub(super) fn reserve_for_poll(
     }
     let missing = picker.dequeue.items_at_once().saturating_sub(taken);
     denied.retain(|it| queues.channels.get(it.slot).is_some());
+    let outer = cx.work.start_own(COMPARISON_ROWS);
     if missing == 0 {
-        let passed = denied.iter().filter_map(|it| Some((it.slot, it.passed_by?)));
-        return passed.for_each(|(slot, amount)| show_to_polls(queues, slot, amount, limiter));
-    }
-    let (outer, mut buckets) = (cx.work.start_own(COMPARISON_ROWS), Vec::new());
-    denied.sort_by_key(|it| (claim_of(queues, it.slot).is_none(), !it.is_passed_by_lighter()));
-    for channel @ DeniedChannel { slot, .. } in denied {
-        if cx.work.is_spent() || buckets.len() >= missing && claim_of(queues, slot).is_none() {
-            break;
-        }
-        cx.work.spend(1);
-        let Some(part) = awaited_by(queues.channel_row(slot)) else { continue };
-        let Some(bucket) = limiter.whole_bucket_around(part, 0, cx) else { continue };
-        let is_first = !buckets.contains(&bucket.id);
-        buckets.extend(is_first.then_some(bucket.id));
-        if claim_of(queues, slot).is_some() {
-            note_polled(queues, slot, cx);
-        } else if is_first && !has_waiting_worker(queues, slot, cx) {
-            reserve_in_turn(queues, (&bucket, channel.is_passed_by_lighter()), picker, limiter, cx);
-        }
+        show_again(queues, &denied, limiter, cx);
+    } else {
+        denied.sort_by_key(|it| !it.is_passed_by_lighter());
+        reserve_for_denied(queues, (&denied, missing), picker, limiter, cx);
     }
     cx.work.end_own(outer);
 }
 
-/// The first channel of a bucket in the order of the poll has lost a turn. It reserves after ten, or at once after lighter work has passed.
-fn reserve_in_turn(
+/// Lets a later poll find the best of the denied channels, and those that are about to reserve.
+fn show_again(queues: &mut Queues, denied: &[DeniedChannel], limiter: &mut Limiter, cx: &mut Context) {
+    for (at, DeniedChannel { slot, passed_by, amount }) in denied.iter().copied().enumerate() {
+        if cx.work.is_spent() {
+            return;
+        }
+        if (at == 0 || passed_by.is_some() || claim_of(queues, slot).is_some()) && !has_waiting_worker(queues, slot, cx)
+        {
+            cx.work.spend(ROW_CHANGED);
+            show_to_polls(queues, slot, passed_by.unwrap_or(amount), limiter);
+        }
+    }
+}
+
+fn reserve_for_denied(
     queues: &mut Queues,
-    (bucket, is_passed_by_lighter): (&WholeBucket, bool),
+    (denied, most_buckets): (&[DeniedChannel], usize),
     picker: &mut Picker<'_>,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
-    let Some(slot) = first_wanted(queues, picker, bucket, None, cx) else { return };
+    let (with_claim, others): (Vec<DeniedChannel>, Vec<_>) =
+        denied.iter().partition(|it| claim_of(queues, it.slot).is_some());
+    for channel in with_claim {
+        note_polled(queues, channel.slot, cx);
+    }
+    // Under other orders, the first channel stays the same as long as no item of the worker starts in its turn.
+    let is_sorted = matches!(picker.dequeue.order, Order::Priority | Order::Oldest | Order::By(_));
+    let mut buckets = Vec::new();
+    for channel in others {
+        cx.work.spend(1);
+        let bucket =
+            awaited_by(queues.channel_row(channel.slot)).and_then(|part| limiter.whole_bucket_around(part, 0, cx));
+        let Some(bucket) = bucket else { continue };
+        let is_first = !buckets.contains(&bucket.id);
+        buckets.extend(is_first.then_some(bucket.id));
+        if cx.work.is_spent() || buckets.len() > most_buckets {
+            return;
+        }
+        if (is_first || !is_sorted && channel.passed_by.is_some()) && !has_waiting_worker(queues, channel.slot, cx) {
+            let first = is_sorted.then(|| first_wanted(queues, picker, &bucket, None, cx)).flatten();
+            let slot = first.filter(|first| !has_waiting_worker(queues, *first, cx)).unwrap_or(channel.slot);
+            lose_turn(queues, (slot, &bucket), is_first && channel.is_passed_by_lighter(), picker, limiter, cx);
+        }
+    }
+}
+
+/// A poll has missed the capacity for a channel. It reserves after ten times, or at once, unless a waiting worker has a more urgent item.
+fn lose_turn(
+    queues: &mut Queues,
+    (slot, bucket): (Slot<Channel>, &WholeBucket),
+    is_at_once: bool,
+    picker: &Picker<'_>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
     let (Some(part), Some(rank)) = (awaited_by(queues.channel_row(slot)), rank_of(queues, slot)) else { return };
     if is_ignored(queues, slot, picker) {
         return queues.waiting_claims.update(&mut queues.channels, slot, |history| history.ignored_polls -= 1);
@@ -169,8 +205,7 @@ fn reserve_in_turn(
     if picker.dequeue.is_ranked() && first_ranked(queues, (picker.queue, bucket), None, rank, cx).is_some() {
         return;
     }
-    let may_reserve =
-        is_passed_by_lighter && claim_of(queues, slot).is_none() && queues.waiting_claims.has_room_in_turn();
+    let may_reserve = is_at_once && claim_of(queues, slot).is_none() && queues.waiting_claims.has_room_in_turn();
     if note_lost_turn(queues, slot, part)
         || may_reserve && !move_if_blocked_beside(queues, slot, std::slice::from_ref(bucket), limiter, cx)
     {

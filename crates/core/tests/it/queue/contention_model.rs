@@ -16,7 +16,7 @@ use crate::support::{
 
 const QUEUES: [&str; 4] = ["q", "b", "c", "d"];
 /// Rare cases that longer runs have found.
-const HAVE_FAILED: [u64; 3] = [287, 430, 1391];
+const HAVE_FAILED: [u64; 10] = [287, 430, 497, 566, 754, 1014, 1045, 1391, 1670, 2009];
 const FILL_MS: u64 = 10;
 /// Steps after which only the streams' own rhythm is left.
 const WARM_UP: u64 = 40;
@@ -161,9 +161,12 @@ impl Scenario {
         self.streams.iter().enumerate().any(|(number, other)| {
             let is_compared = self.side_of(number) == self.side_of(stream)
                 || self.has_overlap(stream) && self.pool_of(number).queue == pool.queue;
-            is_compared
-                && (pool.order == Order::Priority && other.priority > own.priority
-                    || pool.order == Order::LongestIdle && other.channels > own.channels)
+            let is_passed_unseen = self.polling == Some(own.pool)
+                && (self.pool_of(number).queue, &self.pool_of(number).order) == (pool.queue, &Order::Priority);
+            is_passed_unseen && other.priority > own.priority
+                || is_compared
+                    && (pool.order == Order::Priority && other.priority > own.priority
+                        || pool.order == Order::LongestIdle && other.channels > own.channels)
         })
     }
 
@@ -171,6 +174,13 @@ impl Scenario {
     fn may_be_away(&self, stream: usize) -> bool {
         let has_same_pool = |owner: &usize| *owner != stream && self.streams[*owner].pool == self.streams[stream].pool;
         self.workers == 1 && self.owners.iter().any(has_same_pool)
+    }
+
+    /// Whether its workers poll, and waiting ones want its items too, so that their order decides.
+    fn is_left_to_others(&self, stream: usize) -> bool {
+        let (own, queue) = (self.streams[stream].pool, self.pool_of(stream).queue);
+        let previous = own.checked_sub(1).map(|previous| &self.pools[previous]);
+        self.polling == Some(own) && previous.is_some_and(|pool| pool.overlaps && pool.queue == queue)
     }
 
     /// Whether only the first limit and the order decide when the items of this stream's side start.
@@ -291,6 +301,7 @@ impl Run<'_> {
         let has_started = |stream: usize| self.starts.iter().filter(|start| **start == stream).nth(1).is_some();
         (0..self.scenario.streams.len())
             .filter(|at| !(has_started(*at) || self.scenario.is_outranked(*at) || self.scenario.may_be_away(*at)))
+            .filter(|at| !self.scenario.is_left_to_others(*at))
             .collect()
     }
 
