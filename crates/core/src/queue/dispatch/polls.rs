@@ -144,14 +144,16 @@ pub(super) fn reserve_for_poll(
 
 /// Lets a later poll find the best of the denied channels, and those that are about to reserve.
 fn show_again(queues: &mut Queues, denied: &[DeniedChannel], limiter: &mut Limiter, cx: &mut Context) {
-    for (at, DeniedChannel { slot, passed_by, amount }) in denied.iter().copied().enumerate() {
+    for (at, DeniedChannel { slot, passed_by, .. }) in denied.iter().copied().enumerate() {
         if cx.work.is_spent() {
             return;
         }
         if (at == 0 || passed_by.is_some() || claim_of(queues, slot).is_some()) && !has_waiting_worker(queues, slot, cx)
         {
             cx.work.spend(ROW_CHANGED);
-            show_to_polls(queues, slot, passed_by.unwrap_or(amount), limiter);
+            // Unless it was passed, it stays in the list, or the worker's own items would take its turns.
+            queues.waiting_claims.update(&mut queues.channels, slot, |history| history.passed_by = passed_by);
+            queues.unblock_channel(slot, limiter);
         }
     }
 }

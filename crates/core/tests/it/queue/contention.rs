@@ -496,9 +496,16 @@ fn a_queue_whose_only_channel_is_in_strict_order_gets_its_turns() {
 }
 
 #[test]
-fn forty_queues_get_equal_turns() {
+fn many_queues_get_equal_turns() {
+    for (queues, rounds) in [(40, 10), (120, 3), (300, 2)] {
+        let turns = turns_of_queues(queues, rounds);
+        assert!(turns.iter().all(|turns| *turns == rounds), "{turns:?}");
+    }
+}
+
+fn turns_of_queues(queues: usize, rounds: usize) -> Vec<usize> {
     let mut bench = limited_to(0);
-    let names: Vec<_> = (0..40).map(|number| format!("q{number}")).collect();
+    let names: Vec<_> = (0..queues).map(|number| format!("q{number}")).collect();
     for name in &names {
         bench.logged.call(CreateQueue { name: name.as_str().into(), key_values: None, config: config() });
         bench
@@ -509,13 +516,13 @@ fn forty_queues_get_equal_turns() {
         |name: &String| Dequeue { queue: Selector::Name(name.as_str().into()), ..worker("", Order::Priority) };
     let mut workers = Workers::new(bench, names.iter().map(request));
     workers.bench.set_limit("db", 1);
-    for _ in 0..400 {
+    for _ in 0..queues * rounds {
+        workers.bench.logged.finish_jobs();
         workers.receive();
         let done = workers.running.remove(0);
         workers.bench.logged.call(queue::Ack { queue: Selector::Name(data(&done).into()), items: vec![of(&done)] });
     }
-    let turns: Vec<_> = names.iter().map(|name| workers.starts.iter().filter(|start| *start == name).count()).collect();
-    assert!(turns.iter().all(|turns| *turns == 10), "{turns:?}");
+    names.iter().map(|name| workers.starts.iter().filter(|start| *start == name).count()).collect()
 }
 
 #[test]
