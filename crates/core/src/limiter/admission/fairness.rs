@@ -8,7 +8,7 @@ use crate::{
         Limiter,
         rules::rule_set::Terms,
         state::{
-            bucket::{Bucket, Line},
+            bucket::{Bucket, Line, pairs, values_of},
             rows::{LimitRef, LineRow, Waiter, is_of_items},
             target::AppliedLimit,
         },
@@ -44,12 +44,12 @@ impl Limiter {
         line: Option<&Line>,
         terms: Terms,
         amount: u64,
-        age: WaiterId,
+        (age, for_item): (WaiterId, bool),
     ) -> bool {
         if !terms.denies() {
             return true;
         }
-        terms.fits(used + line.map_or(0, |line| self.reserved(line, age).amount), amount)
+        terms.fits(used + line.map_or(0, |line| self.reserved_against(line, age, for_item).amount), amount)
     }
 
     /// The first in the wait queue of a bucket that an item, or else an increment, must not pass.
@@ -64,22 +64,33 @@ impl Limiter {
         let mut waiters = bucket.line.as_ref()?.blocked_here.iter().map(|(id, slot)| (*id, *slot));
         let first = waiters.next()?;
         let is_claim = |slot| is_of_items(&self.waiter(slot).key_values);
-        let (terms, amount) = (self.rule_set.terms(bucket.limit), self.wanted(first.1, bucket.limit));
-        let waits_for_items = terms.limit.per_ms().is_none()
-            && terms.could_fit(amount)
-            && !terms.fits(bucket.used_by_items.into(), amount);
-        if for_item
-            || self.has_plain_wait_queues
-            || !waits_for_items
-            || !is_claim(first.1)
-            || self.is_global(bucket.limit)
-        {
+        if for_item || !self.waits_for_items(first.1, bucket) {
             return Some(first);
         }
         waiters
             .enumerate()
             .find(|(passed, (_, slot))| *passed == PASSED_MAX || !is_claim(*slot))
             .map(|(_, other)| other)
+    }
+
+    /// Whether a waiter is a claim that fits into this bucket only after an item in flight has ended.
+    fn waits_for_items(&self, slot: Slot<Waiter>, bucket: &Bucket) -> bool {
+        let (terms, amount) = (self.rule_set.terms(bucket.limit), self.wanted(slot, bucket.limit));
+        !self.has_plain_wait_queues
+            && is_of_items(&self.waiter(slot).key_values)
+            && !self.is_global(bucket.limit)
+            && terms.limit.per_ms().is_none()
+            && terms.could_fit(amount)
+            && !terms.fits(bucket.used_by_items.into(), amount)
+    }
+
+    /// The same for the bucket that blocks it.
+    fn is_blocked_by_items(&self, id: WaiterId) -> bool {
+        let Some(slot) = self.waiters.slot(&id) else { return false };
+        let Waiter { key_values, lines: Some(lines), .. } = self.waiter(slot) else { return false };
+        let mut values = Vec::new();
+        values_of(self.rule_set.pattern(lines.blocked_by), &pairs(key_values), &mut values);
+        self.buckets.find(lines.blocked_by, &values).is_some_and(|it| self.waits_for_items(slot, self.buckets.get(it)))
     }
 
     /// What counts in a bucket now.
@@ -107,6 +118,11 @@ impl Limiter {
     /// The capacity that is kept for ready claims, and for waiters who are older than `age`, are blocked elsewhere, and have been
     /// overtaken [`limits::OVERTAKING_MAX`] times.
     pub(in crate::limiter) fn reserved(&self, line: &Line, age: WaiterId) -> Reserved {
+        self.reserved_against(line, age, true)
+    }
+
+    /// The same for an item, or else for an increment. That passes claims here as it does in [`Limiter::first_in_line`].
+    pub(in crate::limiter) fn reserved_against(&self, line: &Line, age: WaiterId, for_item: bool) -> Reserved {
         let overtook = line.row.and_then(|row| self.lines.get(row)).map_or(&[][..], |row| &row.overtook);
         let (amount, waiters) = line.kept.kept_from(age);
         let mut reserved = Reserved { amount, waiters };
@@ -118,13 +134,15 @@ impl Limiter {
             return reserved;
         }
         // A waiter that is older than the first of them was overtaken by all of them.
-        for (_, amount) in line.blocked_elsewhere.range(..age.min(overtook[0])) {
-            if reserved.waiters == waiters + RESERVED_FOR_MAX {
+        for (at, (id, amount)) in line.blocked_elsewhere.range(..age.min(overtook[0])).enumerate() {
+            if at == RESERVED_FOR_MAX {
                 reserved.amount = u64::MAX.into();
                 return reserved;
             }
-            reserved.amount += u128::from(*amount);
-            reserved.waiters += 1;
+            if for_item || !self.is_blocked_by_items(*id) {
+                reserved.amount += u128::from(*amount);
+                reserved.waiters += 1;
+            }
         }
         reserved
     }

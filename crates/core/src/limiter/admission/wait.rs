@@ -293,7 +293,9 @@ impl Limiter {
             self.first_entitled(bucket, now_ms).or_else(increment).or_else(|| self.first_in_line(bucket, true))?;
         let amount = self.wanted(slot, bucket.limit);
         let terms = self.rule_set.terms(bucket.limit);
-        let has_capacity = self.has_capacity_for(self.unavailable_in(bucket, now_ms), Some(line), terms, amount, id);
+        let request = (id, is_of_items(&self.waiter(slot).key_values));
+        let has_capacity =
+            self.has_capacity_for(self.unavailable_in(bucket, now_ms), Some(line), terms, amount, request);
         (has_capacity || !terms.could_fit(amount)).then_some((id, slot))
     }
 

@@ -410,3 +410,33 @@ fn holds_pass_a_reservation_that_waits_for_an_item_in_flight() {
     assert_eq!(workers.starts, ["heavy"]);
     check_replay_and_restore(&mut workers.bench.logged, 1);
 }
+
+#[test]
+fn holds_pass_a_reservation_whose_other_limit_waits_for_an_item_in_flight() {
+    let mut bench = limited_to(1);
+    bench.rule("api", "api=true", 1);
+    let mut workers = Workers::new(bench, [worker_of("own", &Order::Priority)]);
+    for kind in ["api=true kind=api", "pool=db api=true kind=both"] {
+        workers.bench.try_enqueue(vec![item(kind, kind)]);
+    }
+    let hold = Increment { key_values: kv("api=true"), hold_ttl_ms: Some(100), ..waiting_increment() };
+    // The two limits are in use by turns, until the item under both waits in their wait queues.
+    for kind in ["pool=db kind=db", "api=true kind=api"].into_iter().cycle().take(13) {
+        workers.bench.try_enqueue(vec![with(item(kind, kind), |it| it.priority = Some(1))]);
+        workers.receive();
+        let done = workers.running.remove(0);
+        workers.bench.ack(&done);
+        workers.receive();
+    }
+    assert_eq!(workers.running.iter().map(data).collect::<Vec<_>>(), ["pool=db kind=db"]);
+    for number in 0..200 {
+        workers.increment(hold.clone());
+        assert_eq!(workers.waiting_increments(), 0, "hold {number}");
+        workers.bench.logged.pass(101);
+    }
+    let done = workers.running.remove(0);
+    workers.bench.ack(&done);
+    workers.receive();
+    assert_eq!(workers.starts.last().expect("a start"), "pool=db api=true kind=both");
+    check_replay_and_restore(&mut workers.bench.logged, 1);
+}
