@@ -8,7 +8,6 @@ use willow_query::{Compiled, Filter, Query};
 use super::{
     channel_order::ChannelOrder,
     consumer_groups::{channel_query, rows_to_tolerate},
-    polls::DeniedChannel,
     pool::Pool,
     turns::Turn,
 };
@@ -86,6 +85,22 @@ pub(super) struct BestChannels {
 
 /// A channel's position in the order of one dequeue.
 pub(in crate::queue) type Place = (u64, u128);
+
+/// A channel that a limit has denied to a poll.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DeniedChannel {
+    pub(super) slot: Slot<Channel>,
+    /// See [`crate::queue::state::rows::LimitHistory::passed_by`].
+    pub(super) passed_by: Option<u64>,
+    /// What it needs of that limit.
+    pub(super) amount: u64,
+}
+
+impl DeniedChannel {
+    pub(super) fn is_passed_by_lighter(&self) -> bool {
+        self.passed_by.is_some_and(|passing| passing < self.amount)
+    }
+}
 
 impl<'a> Picker<'a> {
     pub(in crate::queue) fn new(

@@ -17,7 +17,7 @@ use super::{
     blocked_lists::{awaited_by, first_wanted},
     channel_order::ChannelOrder,
     overtaking::{COMPARISON_ROWS, move_if_blocked_beside},
-    picker::{Picker, may_take, wants},
+    picker::{DeniedChannel, Picker, may_take, wants},
     sides::{COMPARED_MAX, first_ranked, is_served, rank_of, takers_of},
     waiting_claims::{claim_of, entry_without_claim, join_wait_queue, note_lost_turn},
 };
@@ -38,22 +38,6 @@ use crate::{
 
 /// The most sets of a bucket that are looked at, and the most channels of each.
 const LOOKED_AT: usize = 16;
-
-/// A channel that a limit has denied to a poll.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct DeniedChannel {
-    slot: Slot<Channel>,
-    /// See [`crate::queue::state::rows::LimitHistory::passed_by`].
-    passed_by: Option<u64>,
-    /// What it needs of that limit.
-    amount: u64,
-}
-
-impl DeniedChannel {
-    fn is_passed_by_lighter(&self) -> bool {
-        self.passed_by.is_some_and(|passing| passing < self.amount)
-    }
-}
 
 fn has_waiting_worker(queues: &Queues, slot: Slot<Channel>, cx: &mut Context) -> bool {
     !takers_of(queues, slot, COMPARED_MAX, cx).is_empty()
