@@ -11,6 +11,7 @@ use super::{
     blocked_lists::awaited_by,
     crash_suspects::delay_suspect,
     denials::hold_back,
+    denied_polls::{note_denied, reserve_for_poll},
     fair_keys::use_fair_key,
     heavy_items::reserve_for_heavier,
     limit_turns::{cursor_names, note_turn, rival_before},
@@ -20,7 +21,7 @@ use super::{
     owners::{owner_before, request_for_lease, want_back_if_wanted},
     pick_channel::pick_channel,
     picker::{Pick, Picker},
-    polls::{kept_channel, note_denied, reserve_for_poll},
+    polls::kept_channel,
     sides::{Candidate, is_served},
     waiting_claims::{claim_of, note_denial},
 };
