@@ -24,7 +24,7 @@ use super::{
     state::{
         bucket::{Bucket, pairs, values_of},
         counters::Amounts,
-        rows::{Counter, Hold, HoldCharge, LimitRef, is_of_items},
+        rows::{Counter, Hold, HoldCharge, LimitRef},
         stage::CounterVersion,
         target::{AppliedLimit, Target},
     },
@@ -147,7 +147,7 @@ impl Limiter {
     pub(super) fn waiters_ahead(&self, target: &Target, applied: AppliedLimit) -> Reserved {
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         line.filter(|_| applied.requested > 0).map_or_else(Reserved::default, |line| {
-            let reserved = self.reserved_against(line, NEWCOMER, is_of_items(&target.key_values));
+            let reserved = self.reserved_under(target, applied, NEWCOMER);
             if !self.is_behind(target, applied, NEWCOMER) {
                 return reserved;
             }
@@ -170,10 +170,9 @@ impl Limiter {
         if !applied.is_in_force || !terms.denies() || applied.requested == 0 {
             return true;
         }
-        let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let taken = self.used(applied) + self.withheld_from(applied.limit, &target.key_values);
         applied.allowance > 0
-            && self.has_capacity_for(taken, line, terms, applied.requested, (age, is_of_items(&target.key_values)))
+            && terms.fits(taken + self.reserved_under(target, applied, age).amount, applied.requested)
             && !self.is_behind(target, applied, age)
     }
 

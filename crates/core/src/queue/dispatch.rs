@@ -20,6 +20,7 @@ pub(super) mod lapsed_claims;
 pub(super) mod limit_turns;
 pub(super) mod match_cache;
 pub(super) mod next_turn;
+pub(super) mod open_sets;
 pub(super) mod oversized_items;
 pub(super) mod overtaking;
 pub(super) mod owners;

@@ -11,10 +11,10 @@ use super::{
         background_search::is_searching,
         blocked_sets::empty_sets,
         fair_keys::{continue_sorting, is_sorting},
+        open_sets::continue_opening,
         oversized_items::continue_oversized_recheck,
         recount::continue_recount,
         search_job::continue_serving,
-        serve::continue_opening,
     },
     state::rows::QueueRow,
 };

@@ -18,6 +18,7 @@ pub(crate) mod invariants_model;
 mod lapsed_reservations;
 mod lookups;
 mod many_costs;
+mod many_queues;
 mod other_contenders;
 mod picks;
 mod polls;

@@ -6,11 +6,10 @@ use crate::{
     Context, WaiterId,
     limiter::{
         Limiter,
-        rules::rule_set::Terms,
         state::{
             bucket::{Bucket, Line, pairs, values_of},
             rows::{LimitRef, LineRow, Waiter, is_of_items},
-            target::AppliedLimit,
+            target::{AppliedLimit, Target},
         },
     },
     limits,
@@ -21,11 +20,11 @@ use crate::{
 pub(in crate::limiter) const NEWCOMER: WaiterId = WaiterId(u64::MAX);
 
 /// Up to this number of waiters, the capacity that is kept for them is added up. If there are more, no younger request gets
-/// anything.
+/// anything, unless it may pass some of them.
 const RESERVED_FOR_MAX: usize = 64;
 
-/// The most claims that an increment passes.
-const PASSED_MAX: usize = 64;
+/// A running item can wait so long for a rate limit.
+const SHORT_WINDOW_MS: u64 = 10_000;
 
 /// Capacity in a bucket that is kept for waiters.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,62 +34,81 @@ pub(in crate::limiter) struct Reserved {
     pub(in crate::limiter) waiters: usize,
 }
 
+/// What decides which reservations a request has to respect.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::limiter) struct Requester {
+    pub(in crate::limiter) age: WaiterId,
+    /// Its amount, unless it is for an item.
+    pub(in crate::limiter) increment: Option<u64>,
+    /// Its share, if it is entitled.
+    pub(in crate::limiter) share: Option<LimitRef>,
+}
+
+impl Requester {
+    /// An item that passes no reservation of an older waiter.
+    pub(in crate::limiter) const fn item(age: WaiterId) -> Self {
+        Self { age, increment: None, share: None }
+    }
+}
+
 impl Limiter {
-    /// Whether a bucket of which so much is used has capacity for `amount`, beside the capacity that is kept for those who are
-    /// older than `age`. Which waiter is first in its wait queue is another question.
-    pub(in crate::limiter) fn has_capacity_for(
-        &self,
-        used: u128,
-        line: Option<&Line>,
-        terms: Terms,
-        amount: u64,
-        (age, for_item): (WaiterId, bool),
-    ) -> bool {
-        if !terms.denies() {
-            return true;
-        }
-        terms.fits(used + line.map_or(0, |line| self.reserved_against(line, age, for_item).amount), amount)
+    /// The capacity under a limit that is kept for others than this request. Which waiter is first in its wait queue is another question.
+    pub(in crate::limiter) fn reserved_under(&self, target: &Target, applied: AppliedLimit, age: WaiterId) -> Reserved {
+        let Some(bucket) = applied.bucket.map(|bucket| self.buckets.get(bucket)) else { return Reserved::default() };
+        let Some(line) = bucket.line.as_deref() else { return Reserved::default() };
+        let is_entitled =
+            !line.blocked_elsewhere.is_empty() && self.is_entitled(target, applied.limit, applied.requested, age);
+        let share = is_entitled.then(|| self.share_of(target, applied.limit)).flatten().map(|share| share.limit);
+        let increment = (!is_of_items(&target.key_values)).then_some(applied.requested);
+        self.reserved_against((line, bucket.limit), Requester { age, increment, share })
     }
 
     /// The first in the wait queue of a bucket that an item, or else an increment, must not pass.
     ///
-    /// As long as the first claim waits for an item in flight to end, increments pass all claims, because that item may need a hold to
-    /// finish. No other item starts meanwhile, so this ends. A partition does not know which items are in flight under a global limit.
+    /// Increments pass all claims unless only increments are in the way of the first one, because an item in flight may need a hold to
+    /// finish. No other item starts meanwhile, and older waiters are served, so this ends. A partition does not know which items are in
+    /// flight under a global limit.
     pub(in crate::limiter) fn first_in_line(
         &self,
         bucket: &Bucket,
         for_item: bool,
     ) -> Option<(WaiterId, Slot<Waiter>)> {
-        let mut waiters = bucket.line.as_ref()?.blocked_here.iter().map(|(id, slot)| (*id, *slot));
-        let first = waiters.next()?;
-        let is_claim = |slot| is_of_items(&self.waiter(slot).key_values);
-        if for_item || !self.waits_for_items(first.1, bucket) {
-            return Some(first);
-        }
-        waiters
-            .enumerate()
-            .find(|(passed, (_, slot))| *passed == PASSED_MAX || !is_claim(*slot))
-            .map(|(_, other)| other)
+        let line = bucket.line.as_ref()?;
+        let passes_claims = !for_item && self.may_wait_for_items(*line.blocked_here.first_key_value()?.1, bucket);
+        let waiters = if passes_claims { &line.increments_here } else { &line.blocked_here };
+        waiters.first_key_value().map(|(id, slot)| (*id, *slot))
     }
 
-    /// Whether a waiter is a claim that fits into this bucket only after an item in flight has ended.
-    fn waits_for_items(&self, slot: Slot<Waiter>, bucket: &Bucket) -> bool {
+    /// Whether a waiter is a claim that would not get the capacity of this bucket even without increments: items in flight use it, or it
+    /// goes to older waiters, which may wait for such an item under other limits.
+    fn may_wait_for_items(&self, slot: Slot<Waiter>, bucket: &Bucket) -> bool {
         let (terms, amount) = (self.rule_set.terms(bucket.limit), self.wanted(slot, bucket.limit));
+        let Waiter { id, key_values, .. } = self.waiter(slot);
+        let Some(line) = bucket.line.as_deref() else { return false };
+        let running = if terms.limit.per_ms().is_none() { u128::from(bucket.used_by_items) } else { 0 };
         !self.has_plain_wait_queues
-            && is_of_items(&self.waiter(slot).key_values)
+            && is_of_items(key_values)
             && !self.is_global(bucket.limit)
-            && terms.limit.per_ms().is_none()
             && terms.could_fit(amount)
-            && !terms.fits(bucket.used_by_items.into(), amount)
+            && (line.blocked_here.range(..id).next().is_some()
+                || !terms.fits(running + self.reserved(bucket, *id), amount))
     }
 
-    /// The same for the bucket that blocks it.
+    /// The same for the bucket that blocks it. If it fits there, it waits behind a share, which may wait for items.
     fn is_blocked_by_items(&self, id: WaiterId) -> bool {
         let Some(slot) = self.waiters.slot(&id) else { return false };
         let Waiter { key_values, lines: Some(lines), .. } = self.waiter(slot) else { return false };
         let mut values = Vec::new();
         values_of(self.rule_set.pattern(lines.blocked_by), &pairs(key_values), &mut values);
-        self.buckets.find(lines.blocked_by, &values).is_some_and(|it| self.waits_for_items(slot, self.buckets.get(it)))
+        let bucket = self.buckets.find(lines.blocked_by, &values);
+        let Some(bucket) = bucket.map(|bucket| self.buckets.get(bucket)) else { return false };
+        let terms = self.rule_set.terms(bucket.limit);
+        let is_behind_share = !self.has_plain_wait_queues
+            && is_of_items(key_values)
+            && self.share_buckets(bucket).next().is_some()
+            && terms.limit.per_ms().is_none()
+            && terms.fits(bucket.used, self.wanted(slot, bucket.limit));
+        is_behind_share || self.may_wait_for_items(slot, bucket)
     }
 
     /// What counts in a bucket now.
@@ -109,7 +127,7 @@ impl Limiter {
             _ if !terms.denies() => u64::MAX,
             None => terms.headroom(self.unavailable_in(bucket, now_ms)),
             Some(line) if line.blocked_here.is_empty() => {
-                terms.headroom(self.unavailable_in(bucket, now_ms) + self.reserved(line, NEWCOMER).amount)
+                terms.headroom(self.unavailable_in(bucket, now_ms) + self.reserved(bucket, NEWCOMER))
             }
             Some(_) => 0,
         }
@@ -117,12 +135,26 @@ impl Limiter {
 
     /// The capacity that is kept for ready claims, and for waiters who are older than `age`, are blocked elsewhere, and have been
     /// overtaken [`limits::OVERTAKING_MAX`] times.
-    pub(in crate::limiter) fn reserved(&self, line: &Line, age: WaiterId) -> Reserved {
-        self.reserved_against(line, age, true)
+    pub(in crate::limiter) fn reserved(&self, bucket: &Bucket, age: WaiterId) -> u128 {
+        bucket
+            .line
+            .as_deref()
+            .map_or(0, |line| self.reserved_against((line, bucket.limit), Requester::item(age)).amount)
     }
 
-    /// The same for an item, or else for an increment. That passes claims here as it does in [`Limiter::first_in_line`].
-    pub(in crate::limiter) fn reserved_against(&self, line: &Line, age: WaiterId, for_item: bool) -> Reserved {
+    /// The same for any request.
+    ///
+    /// An entitled one respects only the reservations of its own share, and none that is younger than a waiter that it passes. That waiter
+    /// may have a reservation under another limit, and then each of the three would wait for the next.
+    ///
+    /// An increment passes claims as it does in [`Limiter::first_in_line`]. Under a short window, it gets just enough to go on. A claim that
+    /// had to wait for the window would lose its other positions, and might then wait for items again, and so on for ever.
+    pub(in crate::limiter) fn reserved_against(
+        &self,
+        (line, limit): (&Line, LimitRef),
+        request: Requester,
+    ) -> Reserved {
+        let Requester { age, increment, share } = request;
         let overtook = line.row.and_then(|row| self.lines.get(row)).map_or(&[][..], |row| &row.overtook);
         let (amount, waiters) = line.kept.kept_from(age);
         let mut reserved = Reserved { amount, waiters };
@@ -133,16 +165,30 @@ impl Limiter {
         if overtook.len() < limits::OVERTAKING_MAX {
             return reserved;
         }
+        let (mut passed, share) = (Reserved::default(), share.filter(|_| !self.has_plain_wait_queues));
+        let first = share.and_then(|_| line.blocked_here.keys().next()).map_or(age, |first| age.min(*first));
         // A waiter that is older than the first of them was overtaken by all of them.
-        for (at, (id, amount)) in line.blocked_elsewhere.range(..age.min(overtook[0])).enumerate() {
+        for (at, (id, amount)) in line.blocked_elsewhere.range(..first.min(overtook[0])).enumerate() {
             if at == RESERVED_FOR_MAX {
+                if share.is_some() || passed.waiters > 0 {
+                    break;
+                }
                 reserved.amount = u64::MAX.into();
                 return reserved;
             }
-            if for_item || !self.is_blocked_by_items(*id) {
-                reserved.amount += u128::from(*amount);
-                reserved.waiters += 1;
+            if share.is_some_and(|share| !self.belongs_to(*id, share)) {
+                continue;
             }
+            let sum = if increment.is_some() && self.is_blocked_by_items(*id) { &mut passed } else { &mut reserved };
+            sum.amount += u128::from(*amount);
+            sum.waiters += 1;
+        }
+        if let Some(amount) = increment
+            && let terms = self.rule_set.terms(limit)
+            && terms.limit.per_ms().is_some_and(|window_ms| window_ms <= SHORT_WINDOW_MS)
+        {
+            reserved.amount += passed.amount.min(terms.headroom(reserved.amount + u128::from(amount)).into());
+            reserved.waiters += passed.waiters;
         }
         reserved
     }

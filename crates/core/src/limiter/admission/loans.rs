@@ -329,7 +329,7 @@ impl Limiter {
         let (line, terms) = (bucket.line.as_deref()?, self.rule_set.terms(bucket.limit));
         let headroom = terms.headroom(self.unavailable_in(bucket, now_ms));
         let first = line.blocked_here.first_key_value();
-        let reserved = clamp(self.reserved(line, first.map_or(NEWCOMER, |(age, _)| *age)).amount);
+        let reserved = clamp(self.reserved(bucket, first.map_or(NEWCOMER, |(age, _)| *age)));
         let amount = match first {
             Some((_, waiter)) => {
                 // A check has no place in the wait queue, so under a window, one may be behind any claim.

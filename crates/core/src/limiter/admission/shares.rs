@@ -19,7 +19,10 @@
 
 use willow_model::{KeyValues, encoding::ENCODED_ANY};
 
-use super::{denial::clamp, fairness::NEWCOMER};
+use super::{
+    denial::clamp,
+    fairness::{NEWCOMER, Requester},
+};
 use crate::{
     Context, Feature, LogVersion, WaiterId,
     limiter::{
@@ -163,13 +166,28 @@ impl Limiter {
         }
     }
 
-    fn is_entitled(&self, target: &Target, limit: LimitRef, amount: u64, age: WaiterId) -> bool {
-        let Some(applied) = self.share_of(target, limit) else { return false };
-        let LimitRef::Override(share) = applied.limit else { return false };
+    pub(super) fn is_entitled(&self, target: &Target, limit: LimitRef, amount: u64, age: WaiterId) -> bool {
+        self.share_used_by(target, limit).is_some_and(|share| amount <= share.rest() && self.is_first_of(&share, age))
+    }
+
+    fn is_first_of(&self, share: &ShareInUse<'_>, age: WaiterId) -> bool {
+        self.first_of(share).is_none_or(|(first, _)| first >= age)
+    }
+
+    /// Whether a waiter under the rule of a share counts in that share.
+    pub(super) fn belongs_to(&self, waiter: WaiterId, share: LimitRef) -> bool {
+        let mut wanted = self.rule_set.pattern(share).key_values.encoded_pairs().filter(|(_, it)| *it != ENCODED_ANY);
+        let waiter = self.waiters.by_key(&waiter);
+        waiter.is_some_and(|waiter| wanted.all(|(key, value)| waiter.key_values.get_encoded(key) == Some(value)))
+    }
+
+    /// The share of a request under this limit, and what is used of it.
+    pub(in crate::limiter) fn share_used_by(&self, target: &Target, limit: LimitRef) -> Option<ShareInUse<'_>> {
+        let applied = self.share_of(target, limit)?;
+        let LimitRef::Override(share) = applied.limit else { return None };
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let guarantee = self.rule_set.override_(share).guarantee.unwrap_or(0);
-        let share = ShareInUse { limit, guarantee, used: self.used(applied), line };
-        amount <= share.rest() && self.first_of(&share).is_none_or(|(first, _)| first >= age)
+        Some(ShareInUse { limit: applied.limit, guarantee, used: self.used(applied), line })
     }
 
     /// The oldest in the wait queue of a bucket who is entitled.
@@ -228,6 +246,21 @@ impl Limiter {
         ))
     }
 
+    /// [`Limiter::reserved`] for the items of a share, which get what they are entitled to of this `free` capacity.
+    pub(in crate::limiter) fn reserved_beside_share(
+        &self,
+        bucket: &Bucket,
+        age: WaiterId,
+        share: &ShareInUse<'_>,
+        free: u64,
+    ) -> u128 {
+        let all = self.reserved(bucket, age);
+        let Some(line) = bucket.line.as_deref().filter(|_| all > 0 && self.is_first_of(share, age)) else { return all };
+        let owner = Requester { share: Some(share.limit), ..Requester::item(age) };
+        let own = self.reserved_against((line, bucket.limit), owner).amount;
+        all.min(own.max(free.saturating_sub(share.rest()).into()))
+    }
+
     /// The most that a request of this share which comes now can get at once.
     pub(in crate::limiter) fn capacity_for_share(
         &self,
@@ -240,8 +273,13 @@ impl Limiter {
         let around = self.buckets.find(limit, values).map(|around| self.buckets.get(around));
         let used = self.used_at(limit, values, now_ms);
         let line = around.and_then(|around| around.line.as_deref());
-        let headroom = terms.headroom(used + line.map_or(0, |line| self.reserved(line, NEWCOMER).amount));
-        match (around, self.share_in_use(bucket, now_ms)) {
+        let share = self.share_in_use(bucket, now_ms);
+        let reserved = around.map_or(0, |around| match &share {
+            Some(share) => self.reserved_beside_share(around, NEWCOMER, share, terms.headroom(used)),
+            None => self.reserved(around, NEWCOMER),
+        });
+        let headroom = terms.headroom(used + reserved);
+        match (around, share) {
             _ if !terms.denies() => u64::MAX,
             _ if line.is_none_or(|line| line.blocked_here.is_empty()) => headroom,
             (Some(around), Some(share))

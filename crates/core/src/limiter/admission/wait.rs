@@ -29,7 +29,7 @@
 //!
 //! Claims of the queue wait in the same wait queues ([`super::claim`]), where increments may pass them ([`Limiter::first_in_line`]).
 
-use super::{PendingIncrement, denial::DetailBudget};
+use super::{PendingIncrement, denial::DetailBudget, fairness::Requester};
 use crate::{
     Context, Outcome, Refusal, Reply, WaiterId,
     context::{jobs::Job, timer::Timer},
@@ -135,19 +135,22 @@ impl Limiter {
         !self.has_plain_wait_queues && window_ms(limit) > window_ms(other)
     }
 
-    /// Moves a waiter on if a slower limit has begun to block it. Otherwise, it would notice that only when its own bucket has capacity.
-    pub(crate) fn move_to_slower_limit(&mut self, waiter: WaiterId, cx: &mut Context) {
-        let Some(slot) = self.waiters.slot(&waiter) else { return };
+    /// Moves a claim on if a slower limit has begun to block it, and serves the increments that may pass it by now. Both depend on other
+    /// buckets than the one whose changes they hear of.
+    pub(crate) fn recheck_claim(&mut self, claim: WaiterId, cx: &mut Context) {
+        let Some(slot) = self.waiters.slot(&claim) else { return };
         let target = self.target_of_waiter(self.waiter(slot), cx.now_ms);
         cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
-        if let Some(lines) = &self.waiter(slot).lines
-            && let Some(blocked_by) = self.where_to_wait(&target, waiter)
-            && self.is_slower(blocked_by.limit, lines.blocked_by)
-        {
+        let (Some(lines), Some(blocked_by)) = (&self.waiter(slot).lines, self.where_to_wait(&target, claim)) else {
+            return;
+        };
+        if self.is_slower(blocked_by.limit, lines.blocked_by) {
             self.leave_lines(slot);
             self.join_lines(slot, cx);
-            self.serve_due(Vec::new(), cx);
+        } else {
+            target.limits.iter().filter_map(|applied| applied.bucket).for_each(|bucket| self.mark_due(bucket));
         }
+        self.serve_due(Vec::new(), cx);
     }
 
     fn enter_lines(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit, cx: &mut Context) {
@@ -156,7 +159,7 @@ impl Limiter {
         let bucket = self.bucket_or_create(blocked_by, target);
         let (mut also_needs, mut share) = (Vec::new(), None);
         if can_ever_fit {
-            self.line(bucket).blocked_here.insert(id, slot);
+            self.block_in(bucket, slot);
             self.await_capacity(bucket, cx);
             for applied in target.limits.iter().filter(|applied| applied.limit != blocked_by.limit) {
                 // No request waits for a limit that denies nothing.
@@ -170,7 +173,7 @@ impl Limiter {
             }
             if let Some(applied) = self.share_of(target, blocked_by.limit) {
                 let bucket = self.bucket_or_create(applied, target);
-                self.line(bucket).blocked_here.insert(id, slot);
+                self.block_in(bucket, slot);
                 share = Some(applied.limit);
             }
         } else {
@@ -181,6 +184,13 @@ impl Limiter {
             waiter.lines =
                 Some(WaiterLines { blocked_by: blocked_by.limit, can_ever_fit, also_needs, share, is_kept: false });
         }
+    }
+
+    fn block_in(&mut self, bucket: Slot<Bucket>, slot: Slot<Waiter>) {
+        let (id, is_increment) = (self.waiter(slot).id, !is_of_items(&self.waiter(slot).key_values));
+        let line = self.line(bucket);
+        line.blocked_here.insert(id, slot);
+        line.increments_here.extend(is_increment.then_some((id, slot)));
     }
 
     /// The bucket of a limit that applies, created if there is none.
@@ -209,6 +219,7 @@ impl Limiter {
             let bucket = self.bucket_of_limit(limit, &key_values);
             let line = self.line(bucket);
             line.blocked_here.remove(&id);
+            line.increments_here.remove(&id);
             line.blocked_elsewhere.remove(&id);
             line.can_never_fit.remove(&id);
             line.kept.remove(id);
@@ -289,14 +300,14 @@ impl Limiter {
         let line = bucket.line.as_deref().filter(|_| !self.rule_set.is_share(bucket.limit))?;
         let increment =
             || self.first_in_line(bucket, false).filter(|(_, it)| !is_of_items(&self.waiter(*it).key_values));
-        let (id, slot) =
-            self.first_entitled(bucket, now_ms).or_else(increment).or_else(|| self.first_in_line(bucket, true))?;
-        let amount = self.wanted(slot, bucket.limit);
-        let terms = self.rule_set.terms(bucket.limit);
-        let request = (id, is_of_items(&self.waiter(slot).key_values));
-        let has_capacity =
-            self.has_capacity_for(self.unavailable_in(bucket, now_ms), Some(line), terms, amount, request);
-        (has_capacity || !terms.could_fit(amount)).then_some((id, slot))
+        let entitled = self.first_entitled(bucket, now_ms);
+        let (age, slot) = entitled.or_else(increment).or_else(|| self.first_in_line(bucket, true))?;
+        let (waiter, amount, terms) =
+            (self.waiter(slot), self.wanted(slot, bucket.limit), self.rule_set.terms(bucket.limit));
+        let share = entitled.and_then(|_| waiter.lines.as_ref()?.share);
+        let request = Requester { age, increment: (!is_of_items(&waiter.key_values)).then_some(amount), share };
+        let taken = self.unavailable_in(bucket, now_ms) + self.reserved_against((line, bucket.limit), request).amount;
+        (!terms.denies() || terms.fits(taken, amount) || !terms.could_fit(amount)).then_some((age, slot))
     }
 
     /// Leaves a wait queue to a job, because the entry has no time left, or the items of a share go first.
@@ -443,16 +454,18 @@ impl Limiter {
                 continue;
             }
             let bucket = self.bucket_of_limit(lines.blocked_by, &key_values);
-            let line = self.line(bucket);
-            let waiters = if lines.can_ever_fit { &mut line.blocked_here } else { &mut line.can_never_fit };
-            waiters.insert(id, slot);
+            if lines.can_ever_fit {
+                self.block_in(bucket, slot);
+            } else {
+                self.line(bucket).can_never_fit.insert(id, slot);
+            }
             for limit in lines.also_needs {
                 let (bucket, amount) = (self.bucket_of_limit(limit, &key_values), self.wanted(slot, limit));
                 self.line(bucket).blocked_elsewhere.insert(id, amount);
             }
             if let Some(share) = lines.share {
                 let bucket = self.bucket_of_limit(share, &key_values);
-                self.line(bucket).blocked_here.insert(id, slot);
+                self.block_in(bucket, slot);
             }
         }
     }

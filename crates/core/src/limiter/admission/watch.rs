@@ -107,7 +107,17 @@ impl Limiter {
 
     /// Whether this bucket has capacity for a claim of this weight; true for a bucket that is gone.
     pub(crate) fn has_capacity(&self, bucket: BucketId, weight: u64, now_ms: u64) -> bool {
-        self.known_bucket(bucket).is_none_or(|slot| weight <= self.capacity_for_newcomers(slot, now_ms))
+        self.capacity_of(bucket, now_ms).is_none_or(|capacity| weight <= capacity)
+    }
+
+    /// The most that a new claim can get of a bucket. `None` if that is gone.
+    pub(crate) fn capacity_of(&self, bucket: BucketId, now_ms: u64) -> Option<u64> {
+        Some(self.capacity_for_newcomers(self.known_bucket(bucket)?, now_ms))
+    }
+
+    /// The queue has kept some watches that were reported. It hears of them again, now or when the bucket has capacity.
+    pub(crate) fn report_again(&mut self, bucket: BucketId, cx: &mut Context) {
+        self.serve_due(self.known_bucket(bucket).into_iter().collect(), cx);
     }
 
     pub(super) fn known_bucket(&self, id: BucketId) -> Option<Slot<Bucket>> {

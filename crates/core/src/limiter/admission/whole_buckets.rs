@@ -29,8 +29,6 @@ pub(crate) struct WholeBucket {
     pub(crate) amount: u64,
     /// Whether its share guarantees that, so that it needs no turn.
     pub(crate) is_guaranteed: bool,
-    /// Whether too little would be left for another such request.
-    pub(crate) is_scarce: bool,
 }
 
 impl WholeBucket {
@@ -76,13 +74,7 @@ impl Limiter {
     pub(super) fn guaranteed_part(&self, target: &Target, applied: AppliedLimit) -> Option<WholeBucket> {
         let LimitRef::Override(share) = self.share_of(target, applied.limit)?.limit else { return None };
         let (id, guarantee) = (self.part_id(target, applied), self.rule_set.override_(share).guarantee?);
-        Some(WholeBucket {
-            id,
-            parts: [(id, guarantee)].into(),
-            amount: applied.requested,
-            is_guaranteed: false,
-            is_scarce: false,
-        })
+        Some(WholeBucket { id, parts: [(id, guarantee)].into(), amount: applied.requested, is_guaranteed: false })
     }
 
     /// What would deny a claim, other than a lack of capacity for which it can reserve in one of the `shared` buckets.
@@ -125,7 +117,6 @@ impl Limiter {
         let is_guaranteed = self.rest_of_share(target, applied.limit).is_some_and(|rest| applied.requested <= rest);
         WholeBucket {
             is_guaranteed,
-            is_scarce: self.rule_set.terms(applied.limit).headroom(self.used(applied)) / 2 < applied.requested,
             ..self.whole_bucket(applied.limit, &self.values_under(target, applied), applied.requested, cx)
         }
     }
@@ -144,7 +135,7 @@ impl Limiter {
         }
         let (terms, all) = (self.rule_set.terms(limit), used_of_guarantees.iter().map(|(_, used)| used).sum::<u128>());
         let parts = used_of_guarantees.into_iter().map(|(part, own)| (part, terms.headroom(all - own).max(1)));
-        WholeBucket { id, parts: parts.collect(), amount, is_guaranteed: false, is_scarce: false }
+        WholeBucket { id, parts: parts.collect(), amount, is_guaranteed: false }
     }
 
     /// The id of the bucket that the queue watches if this limit denies the request.

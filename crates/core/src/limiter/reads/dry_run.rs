@@ -103,8 +103,14 @@ impl DryRun {
                 // A share passes the waiters of its rule only within its guarantee.
                 most = Some(most.map_or(guarantee, |most| most.min(guarantee)));
             }
-            let line = applied.bucket.and_then(|bucket| limiter.buckets.get(bucket).line.as_deref());
-            let reserved = line.map_or(0, |line| limiter.reserved(line, age).amount);
+            let reserved = applied.bucket.map(|bucket| limiter.buckets.get(bucket)).map_or(0, |bucket| {
+                match limiter.share_used_by(&target, applied.limit) {
+                    Some(share) => {
+                        limiter.reserved_beside_share(bucket, age, &share, terms.headroom(limiter.used(applied)))
+                    }
+                    None => limiter.reserved(bucket, age),
+                }
+            });
             buckets.extend(most.map(|most| capacity(applied, most, reserved)));
         }
         Headroom { limiter, buckets }

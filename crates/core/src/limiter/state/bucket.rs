@@ -53,6 +53,8 @@ pub(in crate::limiter) struct Line {
     pub(in crate::limiter) rule: Slot<Rule>,
     /// Waiters that this bucket blocks, by age: no younger request gets capacity here.
     pub(in crate::limiter) blocked_here: BTreeMap<WaiterId, Slot<Waiter>>,
+    /// Those of them that are not for items.
+    pub(in crate::limiter) increments_here: BTreeMap<WaiterId, Slot<Waiter>>,
     /// Waiters that another bucket blocks and that need capacity here, too, each with the amount.
     pub(in crate::limiter) blocked_elsewhere: BTreeMap<WaiterId, u64>,
     /// Waiters that want more than the limit allows at all. They wait until the limit changes, and block no other request.

@@ -169,6 +169,32 @@ fn capacity_is_kept_for_requests_that_were_overtaken_too_often() {
     world.try_increment(&a, 1).unwrap();
 }
 
+#[test]
+fn increments_pass_any_number_of_claims_that_wait_for_a_running_item() {
+    let mut world = World::at(1_000);
+    world.rule("a", pattern(&[("a", "*")]), 2);
+    world.rule("b", pattern(&[("b", "*")]), 2);
+    let of_items = |pairs| counter(pairs).with_reserved(willow_model::reserved::QUEUE_NAME, "q").unwrap();
+    world.limiter.claim(&of_items(&[("a", "1")]), &Demand::from(1), None, &mut world.cx).unwrap();
+    for _ in 0..100 {
+        let place = world.cx.new_waiter_without_caller();
+        world.limiter.wait_to_claim(place, &of_items(&[("a", "1"), ("b", "1")]), &Demand::from(2), &mut world.cx);
+    }
+    for key in ["a", "b"] {
+        let nested = counter(&[(key, "1")]);
+        for _ in 0..2 * crate::limits::OVERTAKING_MAX {
+            world.try_increment(&nested, 1).unwrap();
+            world.decrement(&nested, 1).unwrap();
+        }
+    }
+    let nested = counter(&[("a", "1")]);
+    world.try_increment(&nested, 1).unwrap();
+    let waiter = world.wait(&nested, 1);
+    world = world.restored();
+    world.decrement(&nested, 1).unwrap();
+    assert_eq!(world.resolved(), [(waiter, true)]);
+}
+
 type Change = (&'static str, fn(&mut World));
 
 #[test]

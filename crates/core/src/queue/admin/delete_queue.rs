@@ -11,7 +11,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         CHANNEL_REMOVED, Error, Queues, ROW_CHANGED, WorkResult,
-        dispatch::{consumers::end_wait, serve::continue_opening},
+        dispatch::{consumers::end_wait, open_sets::continue_opening},
         state::{
             queues::add_job,
             rows::{Channel, QueueRow, State},

@@ -118,6 +118,20 @@ impl BlockedSets {
         self.watchers.get(&watched)?.range(from..).next().copied()
     }
 
+    pub(super) fn watcher_count(&self, watched: (Id, u64)) -> usize {
+        self.watchers.get(&watched).map_or(0, BTreeSet::len)
+    }
+
+    /// All queues that wait for this bucket and weight, from `from` all the way round.
+    pub(super) fn watchers_from(
+        &self,
+        watched: (Id, u64),
+        from: Slot<QueueRow>,
+    ) -> impl Iterator<Item = Slot<QueueRow>> {
+        let watchers = self.watchers.get(&watched).into_iter();
+        watchers.flat_map(move |queues| queues.range(from..).chain(queues.range(..from))).copied()
+    }
+
     /// The closed sets that wait for at least so much of this bucket.
     pub(in crate::queue) fn closed_by(
         &self,

@@ -42,6 +42,8 @@ use crate::{
 /// The most steps of a job for which a sweep waits. A step gets past some 70 channels that another limit blocks.
 const STEPS_MAX: u32 = 1000;
 const STEP_ROWS_MIN: usize = 1000;
+/// If a step starts so many items, the order of the rest is not worth more steps. A command has time for more, but a deadline has not.
+const PLENTY: usize = 25;
 
 /// Something that has just become available.
 #[derive(Clone, Copy, Debug)]
@@ -73,10 +75,20 @@ enum Tried {
     YieldsTo(Candidate),
 }
 
+/// How far an entry has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Done,
+    /// Its time has run out, but the next one gets further.
+    Advanced,
+    /// Its time has run out before it has delivered or blocked anything.
+    Stalled,
+}
+
 /// The items that each consumer has got so far, and their bytes. It keeps waiting until its reply is full, or nothing is left.
 type Replies = BTreeMap<WaiterId, (Vec<Delivery>, usize)>;
 
-/// Serves the consumers of these queues, one item at a time. If the entry ends among channels that turn out to be blocked, their jobs continue.
+/// Serves the consumers of these queues, one item at a time. If the entry ends before many have started, their jobs continue.
 pub(super) fn serve_in_order(
     queues: &mut Queues,
     openings: BTreeMap<Slot<QueueRow>, Vec<Opening>>,
@@ -84,7 +96,7 @@ pub(super) fn serve_in_order(
     cx: &mut Context,
 ) {
     let competing: Vec<_> = openings.keys().copied().collect();
-    if !serve_step(queues, openings, limiter, cx) {
+    if serve_step(queues, openings, limiter, cx) != Step::Done {
         for queue in competing.into_iter().take(COMPARED_MAX) {
             if queues.queue_row(queue).sweep.is_none() && queues.state(queue).groups.waiting() > 0 {
                 start_sweep(&mut queues.queues, queue, WaiterId(0), None, cx);
@@ -113,7 +125,7 @@ pub(super) fn continue_in_order(
     let competing: Vec<_> = openings.keys().copied().collect();
     // Otherwise, a step without any time would count as one that has found no blocked channel.
     cx.work.allow_at_least(STEP_ROWS_MIN);
-    let is_done = serve_step(queues, openings, limiter, cx);
+    let is_done = serve_step(queues, openings, limiter, cx) != Step::Advanced;
     for queue in competing {
         set_steps(queues, queue, |steps| if is_done { 0 } else { steps.saturating_sub(1) });
     }
@@ -126,39 +138,45 @@ fn set_steps(queues: &mut Queues, queue: Slot<QueueRow>, steps: impl FnOnce(u32)
     }
 }
 
-/// False if the entry has had no time for all, and has blocked channels, so that the next one gets further.
 fn serve_step(
     queues: &mut Queues,
     openings: BTreeMap<Slot<QueueRow>, Vec<Opening>>,
     limiter: &mut Limiter,
     cx: &mut Context,
-) -> bool {
+) -> Step {
     let groups: usize = openings.keys().map(|queue| queues.state(*queue).groups.count()).sum();
     if groups < 2 || bugs::is_on(Bug::OldestWorkerTakesCapacity) {
-        return true;
+        return Step::Done;
     }
     let (competing, denials) = (&Vec::from_iter(openings.keys().copied()), queues.blocked_sets.denials());
     let start = |(queue, openings)| ((None, queue), Progress::new(queue, openings));
     // By the consumer that is next in each queue, once that is known.
     let mut by_age: BTreeMap<_, _> = openings.into_iter().map(start).collect();
-    let mut replies = Replies::new();
+    let (mut replies, mut served) = (Replies::new(), 0);
     while !cx.work.is_spent()
         && let Some((_, mut progress)) = by_age.pop_first()
     {
         let Some((channel, oldest)) = progress.next(queues, cx) else { continue };
         let place = (Some(oldest), progress.queue);
-        if by_age.first_key_value().is_none_or(|(other, _)| place < *other)
-            && !serve_in_turn(queues, (channel, oldest), competing, &mut replies, limiter, cx)
-        {
-            continue;
+        if by_age.first_key_value().is_none_or(|(other, _)| place < *other) {
+            if !serve_in_turn(queues, (channel, oldest), competing, &mut replies, limiter, cx) {
+                continue;
+            }
+            served += 1;
         }
         by_age.insert(place, progress);
     }
-    let is_done = !cx.work.is_spent() || queues.blocked_sets.denials() == denials;
+    let step = match served {
+        _ if !cx.work.is_spent() => Step::Done,
+        _ if queues.blocked_sets.denials() != denials => Step::Advanced,
+        0 => Step::Stalled,
+        1..PLENTY => Step::Advanced,
+        _ => Step::Done,
+    };
     for (waiter, (items, _)) in replies {
         give_items(queues, waiter, items, limiter, cx);
     }
-    is_done
+    step
 }
 
 /// Tries to deliver from a channel, or from the one that goes before it. False if another try would come to the same.

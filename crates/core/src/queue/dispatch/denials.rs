@@ -16,7 +16,6 @@ use super::{
     oversized_items::set_aside_next_item,
     owners::want_back,
     picker::Picker,
-    polls::is_ignored,
     waiting_claims::{claim_of, join_wait_queue, note_blocking_limit},
 };
 use crate::{
@@ -64,9 +63,7 @@ pub(super) fn hold_back(
         if note_blocking_limit(queues, slot, *bucket) {
             join_wait_queue(queues, slot, *bucket, limiter, cx);
         }
-        if !picker.is_some_and(|picker| is_ignored(queues, slot, picker)) {
-            want_back(queues, slot, limiter, cx);
-        }
+        want_back(queues, slot, limiter, cx);
         if cx.has(Feature::BestItemFirst) && !keeps_weight && !may_wait_by_weight(queues, slot, (*bucket, *weight)) {
             let is_full = |limiter: &Limiter, cx: &Context| !limiter.has_capacity(*bucket, 1, cx.now_ms);
             if !is_full(limiter, cx) && claim_of(queues, slot).is_none() && queues.waiting_claims.has_room_in_turn() {

@@ -1,4 +1,4 @@
-//! When a poll that limits have denied reserves capacity. [`super::polls`] explains why, and what becomes of it.
+//! When a request that limits have denied, and that does not wait, reserves capacity. [`super::polls`] explains why, and what becomes of it.
 
 use super::{
     blocked_lists::{awaited_by, first_wanted},
@@ -9,27 +9,19 @@ use super::{
     waiting_claims::{claim_of, join_wait_queue, note_lost_turn},
 };
 use crate::{
-    Context, Feature,
+    Context,
     limiter::{Limiter, WholeBucket},
-    queue::{Queues, ROW_CHANGED, state::rows::Channel},
+    queue::{Queues, state::rows::Channel},
     table::Slot,
-    types::dequeue::Order,
 };
 
-/// A limit has denied a channel to a request, which may be a poll. A worker that prefetches is busy, and would not come for the capacity.
-pub(super) fn note_denied(
-    queues: &Queues,
-    (slot, amount): (Slot<Channel>, u64),
-    picker: &mut Picker<'_>,
-    cx: &Context,
-) {
-    if picker.dequeue.wait_ms == 0 && !picker.dequeue.is_prefetch && cx.has(Feature::BestItemFirst) {
-        let passed_by = queues.channel_row(slot).limit_history.as_ref().and_then(|history| history.passed_by);
-        picker.denied.push(DeniedChannel { slot, passed_by, amount });
-    }
+/// A limit has denied a channel to a request that has just come.
+pub(super) fn note_denied(queues: &Queues, (slot, amount): (Slot<Channel>, u64), picker: &mut Picker<'_>) {
+    let passed_by = queues.channel_row(slot).limit_history.as_ref().and_then(|history| history.passed_by);
+    picker.denied.push(DeniedChannel { slot, passed_by, amount });
 }
 
-/// A request has got so many items. A poll can reserve in one bucket for each item that is missing. If none is, its worker is busy now.
+/// A request has got so many items. Unless it waits now, it can reserve in one bucket for each item that is missing, and at least in one.
 pub(super) fn reserve_for_poll(
     queues: &mut Queues,
     taken: usize,
@@ -37,36 +29,18 @@ pub(super) fn reserve_for_poll(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
-    let mut denied = std::mem::take(&mut picker.denied);
-    if denied.is_empty() {
+    let (mut denied, dequeue) = (std::mem::take(&mut picker.denied), picker.dequeue);
+    let missing = dequeue.items_at_once().saturating_sub(taken);
+    let is_served = missing == 0 || taken > 0 && dequeue.batch.is_none();
+    // After a prefetch without items, the worker asks again when it has a free slot.
+    if denied.is_empty() || !is_served && (dequeue.wait_ms > 0 || dequeue.is_prefetch) {
         return;
     }
-    let missing = picker.dequeue.items_at_once().saturating_sub(taken);
     denied.retain(|it| queues.channels.get(it.slot).is_some());
+    denied.sort_by_key(|it| !it.is_passed_by_lighter());
     let outer = cx.work.start_own(COMPARISON_ROWS);
-    if missing == 0 {
-        show_again(queues, &denied, limiter, cx);
-    } else {
-        denied.sort_by_key(|it| !it.is_passed_by_lighter());
-        reserve_for_denied(queues, (&denied, missing), picker, limiter, cx);
-    }
+    reserve_for_denied(queues, (&denied, missing.max(1)), picker, limiter, cx);
     cx.work.end_own(outer);
-}
-
-/// Lets a later poll find the best of the denied channels, and those that are about to reserve.
-fn show_again(queues: &mut Queues, denied: &[DeniedChannel], limiter: &mut Limiter, cx: &mut Context) {
-    for (at, DeniedChannel { slot, passed_by, .. }) in denied.iter().copied().enumerate() {
-        if cx.work.is_spent() {
-            return;
-        }
-        if (at == 0 || passed_by.is_some() || claim_of(queues, slot).is_some()) && !has_waiting_worker(queues, slot, cx)
-        {
-            cx.work.spend(ROW_CHANGED);
-            // Unless it was passed, it stays in the list, or the worker's own items would take its turns.
-            queues.waiting_claims.update(&mut queues.channels, slot, |history| history.passed_by = passed_by);
-            queues.unblock_channel(slot, limiter);
-        }
-    }
 }
 
 fn reserve_for_denied(
@@ -79,10 +53,13 @@ fn reserve_for_denied(
     let (with_claim, others): (Vec<DeniedChannel>, Vec<_>) =
         denied.iter().partition(|it| claim_of(queues, it.slot).is_some());
     for channel in with_claim {
+        if cx.work.is_spent() {
+            return;
+        }
         note_polled(queues, channel.slot, cx);
     }
     // Under other orders, the first channel stays the same as long as no item of the worker starts in its turn.
-    let is_sorted = matches!(picker.dequeue.order, Order::Priority | Order::Oldest | Order::By(_));
+    let is_sorted = picker.is_sorted();
     let mut buckets = Vec::new();
     for channel in others {
         cx.work.spend(1);
@@ -112,7 +89,7 @@ fn lose_turn(
     cx: &mut Context,
 ) {
     let (Some(part), Some(rank)) = (awaited_by(queues.channel_row(slot)), rank_of(queues, slot)) else { return };
-    if is_ignored(queues, slot, picker) {
+    if is_ignored(queues, slot) {
         return queues.waiting_claims.update(&mut queues.channels, slot, |history| history.ignored_polls -= 1);
     }
     if picker.dequeue.is_ranked() && first_ranked(queues, (picker.queue, bucket), None, rank, cx).is_some() {
@@ -127,9 +104,17 @@ fn lose_turn(
     note_polled(queues, slot, cx);
 }
 
+/// Keeps the capacity of a channel's claim for the next poll, or takes the claim back if polls are ignored.
 fn note_polled(queues: &mut Queues, slot: Slot<Channel>, cx: &mut Context) {
-    let history = queues.channel_row(slot).limit_history.as_deref();
-    if history.is_some_and(|it| it.waiter.is_some() && it.ignored_polls == 0) && !has_waiting_worker(queues, slot, cx) {
+    let Some(history) = queues.channel_row(slot).limit_history.as_deref().copied() else { return };
+    cx.work.spend(1);
+    if history.waiter.is_none() || has_waiting_worker(queues, slot, cx) {
+        return;
+    }
+    if is_ignored(queues, slot) {
+        queues.waiting_claims.withdraw(&mut queues.channels, slot, history.bucket);
+        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.ignored_polls -= 1);
+    } else {
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = true);
     }
 }

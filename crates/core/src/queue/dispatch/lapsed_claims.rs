@@ -60,7 +60,7 @@ fn check_other_limits(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Li
         let bucket = awaited_by(queues.channel_row(slot)).unwrap_or(history.bucket);
         queues.waiting_claims.withdraw(&mut queues.channels, slot, bucket);
     } else if let Some(claim) = history.waiter {
-        limiter.move_to_slower_limit(claim, cx);
+        limiter.recheck_claim(claim, cx);
     }
 }
 
@@ -88,8 +88,7 @@ fn lapse(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Limiter, cx: &m
     }
 }
 
-/// A worker asks for items, which keeps the reservations of the channels that it wants. If it waits, they are no longer kept for a poll,
-/// because that was probably its own.
+/// A worker asks for items, which keeps the reservations of the channels that it wants.
 pub(in crate::queue) fn keep_wanted_claims(
     queues: &mut Queues,
     queue: Slot<QueueRow>,
@@ -97,22 +96,40 @@ pub(in crate::queue) fn keep_wanted_claims(
     limiter: &Limiter,
     cx: &mut Context,
 ) {
-    let mut channels = queues.waiting_claims.unwanted(queue);
-    if dequeue.wait_ms > 0 {
-        channels.extend(queues.waiting_claims.polled(queue));
+    for slot in wanted_of(queues, queues.waiting_claims.unwanted(queue), (queue, dequeue), limiter, cx) {
+        queues.waiting_claims.check_again(&mut queues.channels, slot, false, cx);
     }
+}
+
+/// A worker begins to wait. The capacity of the channels that it wants is no longer kept for a poll, because that was probably its own.
+pub(in crate::queue) fn forget_polls(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    dequeue: &Dequeue,
+    limiter: &Limiter,
+    cx: &mut Context,
+) {
+    for slot in wanted_of(queues, queues.waiting_claims.polled(queue).collect(), (queue, dequeue), limiter, cx) {
+        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = false);
+    }
+}
+
+/// Those of the channels that a worker wants, and whose capacity is not kept yet, as far as the entry has time.
+fn wanted_of(
+    queues: &Queues,
+    mut channels: Vec<Slot<Channel>>,
+    (queue, dequeue): (Slot<QueueRow>, &Dequeue),
+    limiter: &Limiter,
+    cx: &mut Context,
+) -> Vec<Slot<Channel>> {
     if channels.is_empty() {
-        return;
+        return channels;
     }
     let picker = Picker::new(queue, dequeue, queues.state(queue), &mut cx.work);
-    for slot in channels {
-        cx.work.spend(picker.row_cost);
-        if wants(&queues.channels, queues.state(queue), &picker, slot) && !is_kept(queues, slot, limiter) {
-            queues.waiting_claims.check_again(&mut queues.channels, slot, false, cx);
-            queues.waiting_claims.update(&mut queues.channels, slot, |it| it.is_polled &= dequeue.wait_ms == 0);
-        }
-        if cx.work.is_spent() {
-            return;
-        }
-    }
+    channels.truncate((cx.work.left() / picker.row_cost).max(1));
+    cx.work.spend(channels.len() * picker.row_cost);
+    channels.retain(|slot| {
+        wants(&queues.channels, queues.state(queue), &picker, *slot) && !is_kept(queues, *slot, limiter)
+    });
+    channels
 }

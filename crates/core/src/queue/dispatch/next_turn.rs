@@ -14,14 +14,17 @@ use super::{
     limit_turns::cursor_after,
     match_cache::END,
     picker::Picker,
-    sides::{Seat, Side, first_ranked, is_available, next_seat, rank_of, seat_of},
+    sides::{Seat, Side, first_ranked, is_available, next_seat, queue_of, rank_of, seat_of},
 };
 use crate::{
     Context,
     cursor::{CursorName, Stop},
     limiter::WholeBucket,
     paging::draw::mix,
-    queue::{Queues, state::rows::Channel},
+    queue::{
+        Queues,
+        state::rows::{Channel, QueueRow},
+    },
     table::Slot,
 };
 
@@ -66,6 +69,11 @@ struct Head {
 
 fn cursor_of_sides(bucket: &WholeBucket) -> CursorName {
     CursorName::new(bucket.id.as_bytes(), "").for_conditions(b"sides")
+}
+
+/// The queue at which the search for the next turn begins.
+pub(super) fn queue_in_turn(queues: &Queues, bucket: &WholeBucket) -> Slot<QueueRow> {
+    queues.cursors.last(&cursor_of_sides(bucket)).map_or(Slot::MIN, |last| queue_of(last.id.to_u128()))
 }
 
 /// The channel whose turn it is, of those that a waiting consumer wants.

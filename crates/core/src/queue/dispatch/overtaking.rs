@@ -154,12 +154,7 @@ fn compare_under(
         if move_if_blocked_beside(queues, rival, shared, limiter, cx) {
             continue;
         }
-        // The entry has had no time to let sides yield, which with many queues is the rule.
-        let would_lose_turn = asker == Asker::Waiting && side.is_some() && bucket.is_scarce;
-        if (!has_capacity || would_lose_turn)
-            && !has_waited
-            && claim_of(queues, rival).is_none()
-            && queues.waiting_claims.has_room_in_turn()
+        if !has_capacity && !has_waited && claim_of(queues, rival).is_none() && queues.waiting_claims.has_room_in_turn()
         {
             join_wait_queue(queues, rival, awaited_by(queues.channel_row(rival))?, limiter, cx);
             return Some(Verdict::Claim(Start::default()));

@@ -67,7 +67,7 @@ pub(in crate::queue) struct Picker<'a> {
     pub(super) list: Option<WholeBucket>,
     /// Buckets in whose lists no other side wants anything.
     pub(super) unopposed: Vec<Id>,
-    /// What limits have denied to it, if it is a poll.
+    /// What limits have denied to it, if it has just come.
     pub(super) denied: Vec<DeniedChannel>,
     pub(super) found: BestChannels,
     pub(super) draws: u64,
@@ -86,7 +86,7 @@ pub(super) struct BestChannels {
 /// A channel's position in the order of one dequeue.
 pub(in crate::queue) type Place = (u64, u128);
 
-/// A channel that a limit has denied to a poll.
+/// A channel that a limit has denied to a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DeniedChannel {
     pub(super) slot: Slot<Channel>,
@@ -176,6 +176,11 @@ impl<'a> Picker<'a> {
 
     pub(super) fn has_tolerations(&self) -> bool {
         !self.dequeue.tolerations.is_empty()
+    }
+
+    /// Whether the order says which channel goes first, whichever was served last.
+    pub(super) const fn is_sorted(&self) -> bool {
+        matches!(self.dequeue.order, Order::Priority | Order::Oldest | Order::By(_))
     }
 
     pub(super) fn pool_order(&self) -> Option<ChannelOrder> {

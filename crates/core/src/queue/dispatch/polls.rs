@@ -1,11 +1,12 @@
-//! Workers that poll never wait, so nothing shows that they want a channel, and capacity is gone again when they come back.
+//! Workers that poll never wait, so nothing shows that they want a channel, and capacity is gone again when they come back. A dequeue that
+//! may wait is a poll, too, if it finds other work at once.
 //!
 //! ```text
 //!  work passes a blocked channel for which no worker waits         ──► it becomes ready, so that a poll tries it
 //!  polls are denied it ten times, or once if that work was lighter ──► its claim joins the wait queue
 //!  the claim of a polled channel is ready                          ──► the Limiter keeps its capacity for the next poll
 //! ```
-//! So a single poll reserves nothing. If no poll comes in time, the claim [lapses](super::lapsed_claims), and the next ten are ignored.
+//! Within the guarantee of a share, the first poll is enough. If no poll comes in time, the claim [lapses](super::lapsed_claims), and the next ten are ignored.
 //! Otherwise, a slow worker would keep the capacity idle after each of its polls, and never get it.
 
 use willow_model::{
@@ -80,10 +81,9 @@ pub(super) fn show_to_polls(queues: &mut Queues, slot: Slot<Channel>, amount: u6
     }
 }
 
-/// Whether a request only polls, and has missed the capacity that was kept for this channel not long ago.
-pub(super) fn is_ignored(queues: &Queues, slot: Slot<Channel>, picker: &Picker<'_>) -> bool {
-    picker.dequeue.wait_ms == 0
-        && queues.channel_row(slot).limit_history.as_ref().is_some_and(|it| it.ignored_polls > 0)
+/// Whether the polls for a channel have missed the capacity that was kept for it not long ago.
+pub(super) fn is_ignored(queues: &Queues, slot: Slot<Channel>) -> bool {
+    queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.ignored_polls > 0)
 }
 
 /// No worker waits for a claim that is ready. True if its capacity is kept for a poll.

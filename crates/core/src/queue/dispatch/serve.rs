@@ -11,9 +11,7 @@
 //! no wake-up is lost: after each entry, a channel that a waiting consumer could have is in an offer that has not
 //! reached this consumer yet, or the consumer is still to be searched for.
 
-use std::collections::{BTreeMap, VecDeque};
-
-use willow_model::Id;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
     background_search::{search_in_background, start_sweep},
@@ -21,6 +19,7 @@ use super::{
     consumer_groups::Taker,
     contention::{Opening, serve_in_order},
     heavy_items::reserve_after_request,
+    open_sets::open_sets,
     oversized_items::start_oversized_rechecks,
     overtaking::reserve_before_increment,
     polls::keep_for_poll,
@@ -93,7 +92,7 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         start_oversized_rechecks(queues, limiter, cx);
     }
     let aside = cx.work.set_aside();
-    let mut has_new_capacity = true;
+    let (mut has_new_capacity, mut partly_open) = (true, BTreeSet::new());
     loop {
         let mut is_done = true;
         for claim in queues.waiting_claims.take_cancelled() {
@@ -103,8 +102,8 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         while let Some((queue, blocked_by)) = queues.blocked_sets.take_stranded(cx) {
             open_blocked_set(queues, queue, blocked_by, limiter, cx);
         }
-        for (bucket, weight) in limiter.take_buckets_with_capacity(cx) {
-            open_sets_of_bucket(queues, (bucket, weight), Slot::MIN, limiter, cx);
+        for watches in limiter.take_buckets_with_capacity(cx).chunk_by(|one, other| one.0 == other.0) {
+            partly_open.extend(open_sets(queues, watches, limiter, cx));
             (is_done, has_new_capacity) = (false, true);
         }
         for overtaken in limiter.take_overtaken_watches() {
@@ -134,7 +133,8 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         } else if let Some(queue) = queues.offers.queues.pop_front() {
             serve_all_waiting(queues, vec![queue], None, limiter, cx);
         } else if is_done {
-            break;
+            let Some(bucket) = partly_open.pop_first() else { break };
+            limiter.report_again(bucket, cx);
         }
     }
     queues.waiting_claims.plan_checks(&mut queues.channels, cx);
@@ -143,7 +143,7 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
 
 /// What has just become available in each queue. Empty if that is only one channel, or if nobody competes for it.
 fn openings(queues: &Queues, cx: &mut Context) -> BTreeMap<Slot<QueueRow>, Vec<Opening>> {
-    if queues.consumers.len() < 2 || cx.work.is_spent() {
+    if queues.consumers.len() < 2 {
         return BTreeMap::new();
     }
     let Offers { channels, queues: whole, .. } = &queues.offers;
@@ -163,42 +163,6 @@ fn openings(queues: &Queues, cx: &mut Context) -> BTreeMap<Slot<QueueRow>, Vec<O
 /// Whether the queue's job is offering channels: then new offers come after them.
 fn has_stored_offers(channels: &Table<Channel>, states: &QueueStates, channel: Slot<Channel>) -> bool {
     channels.get(channel).is_some_and(|channel| !states[channel.queue].offers.is_empty())
-}
-
-/// A bucket has capacity for items of this weight: opens the sets that it blocks, in all queues from `from` on. If the
-/// entry has no time left, the job of the next queue continues.
-fn open_sets_of_bucket(
-    queues: &mut Queues,
-    (bucket, weight): (Id, u64),
-    from: Slot<QueueRow>,
-    limiter: &mut Limiter,
-    cx: &mut Context,
-) {
-    let mut is_first = true;
-    loop {
-        let Some(queue) = queues.blocked_sets.next_watcher((bucket, weight), from) else { return };
-        if !std::mem::take(&mut is_first) && cx.work.is_spent() {
-            queues.queue_mut(queue).buckets_with_capacity.push((bucket, weight));
-            return add_job(&mut queues.queues, queue, cx);
-        }
-        cx.work.spend(crate::queue::ROW_CHANGED);
-        open_blocked_set(queues, queue, BlockedBy::Limit { bucket, weight }, limiter, cx);
-    }
-}
-
-/// Continues to open the sets of buckets that have capacity.
-pub(in crate::queue) fn continue_opening(
-    queues: &mut Queues,
-    queue: Slot<QueueRow>,
-    limiter: &mut Limiter,
-    cx: &mut Context,
-) {
-    if queues.queue_row(queue).buckets_with_capacity.is_empty() {
-        return;
-    }
-    for bucket in std::mem::take(&mut queues.queue_mut(queue).buckets_with_capacity) {
-        open_sets_of_bucket(queues, bucket, queue, limiter, cx);
-    }
 }
 
 /// Offers a channel, item by item, to the consumers that wait, starting at `from`. It stops when no consumer wants the

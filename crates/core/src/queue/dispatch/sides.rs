@@ -48,6 +48,10 @@ fn seat(queue: Slot<QueueRow>, within: u64) -> Seat {
     Seat::from(queue.doc()) << 64 | Seat::from(within)
 }
 
+pub(super) fn queue_of(seat: Seat) -> Slot<QueueRow> {
+    Slot::of_doc((seat >> 64) as u32)
+}
+
 pub(super) fn seat_of(queue: Slot<QueueRow>, dequeue: &Dequeue) -> Seat {
     seat(queue, if dequeue.is_ranked() { 0 } else { consumer_groups::seat(&consumer_groups::key(dequeue)) })
 }
@@ -60,7 +64,7 @@ pub(super) fn next_seat(
     cx: &mut Context,
 ) -> Option<(Seat, Option<Side>)> {
     cx.work.spend(bucket.parts.len());
-    let first = Slot::of_doc((from >> 64) as u32);
+    let first = queue_of(from);
     let queue = next_queue(queues, bucket, first)?;
     let (groups, from) = (&queues.state(queue).groups, if queue == first { from as u64 } else { 0 });
     if is_served(queues, queue) && from == 0 && groups.ranked() > 0 {

@@ -31,7 +31,6 @@ use crate::{
         },
     },
     table::{Slot, Table},
-    types::dequeue::Order,
 };
 
 /// Claims that wait at the same time, and as many again in their turns. Further channels are tried as usual until there are fewer.
@@ -184,7 +183,7 @@ impl WaitingClaims {
         self.change_limit_history(channels, slot, bucket, owe);
     }
 
-    /// Cancels a claim because another limit blocks it now, which counts as a change.
+    /// Cancels a claim that is of no use for now, mostly because another limit blocks it. That counts as a change.
     pub(super) fn withdraw(&mut self, channels: &mut Table<Channel>, slot: Slot<Channel>, bucket: Id) {
         let mut claim = None;
         self.change_limit_history(channels, slot, bucket, |it| {
@@ -238,7 +237,7 @@ impl WaitingClaims {
         picker: &Picker<'_>,
         cx: &mut Context,
     ) -> Option<Slot<Channel>> {
-        if matches!(picker.dequeue.order, Order::Priority | Order::Oldest | Order::By(_)) {
+        if picker.is_sorted() {
             return None;
         }
         let owed = self.owed.range((picker.queue, Slot::MIN)..=(picker.queue, Slot::MAX));

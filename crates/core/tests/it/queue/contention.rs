@@ -51,10 +51,21 @@ impl Workers {
         }
     }
 
-    pub(super) fn increment(&mut self, increment: Increment) {
-        if let Outcome::Waiting(waiter) = self.bench.apply(increment).expect("it can wait") {
-            self.increments.insert(waiter);
-        }
+    /// Asks for items that are there.
+    pub(super) fn take(&mut self, request: Dequeue) {
+        let deliveries = self.bench.take(request);
+        self.start(deliveries);
+    }
+
+    /// Returns its waiter, unless it is granted at once.
+    pub(super) fn increment(&mut self, increment: Increment) -> Option<WaiterId> {
+        let Outcome::Waiting(waiter) = self.bench.apply(increment).expect("it can wait") else { return None };
+        self.increments.insert(waiter);
+        Some(waiter)
+    }
+
+    pub(super) fn is_waiting(&self, increment: WaiterId) -> bool {
+        self.increments.contains(&increment)
     }
 
     pub(super) fn waiting_increments(&self) -> usize {
@@ -493,36 +504,6 @@ fn a_queue_whose_only_channel_is_in_strict_order_gets_its_turns() {
     }
     assert_eq!(workers.starts.concat(), "qb".repeat(6));
     check_replay_and_restore(&mut workers.bench.logged, 1);
-}
-
-#[test]
-fn many_queues_get_equal_turns() {
-    for (queues, rounds) in [(40, 10), (120, 3), (300, 2)] {
-        let turns = turns_of_queues(queues, rounds);
-        assert!(turns.iter().all(|turns| *turns == rounds), "{turns:?}");
-    }
-}
-
-fn turns_of_queues(queues: usize, rounds: usize) -> Vec<usize> {
-    let mut bench = limited_to(0);
-    let names: Vec<_> = (0..queues).map(|number| format!("q{number}")).collect();
-    for name in &names {
-        bench.logged.call(CreateQueue { name: name.as_str().into(), key_values: None, config: config() });
-        bench
-            .logged
-            .call(Enqueue { queue: Selector::Name(name.as_str().into()), items: vec![item("pool=db", name); 40] });
-    }
-    let request =
-        |name: &String| Dequeue { queue: Selector::Name(name.as_str().into()), ..worker("", Order::Priority) };
-    let mut workers = Workers::new(bench, names.iter().map(request));
-    workers.bench.set_limit("db", 1);
-    for _ in 0..queues * rounds {
-        workers.bench.logged.finish_jobs();
-        workers.receive();
-        let done = workers.running.remove(0);
-        workers.bench.logged.call(queue::Ack { queue: Selector::Name(data(&done).into()), items: vec![of(&done)] });
-    }
-    names.iter().map(|name| workers.starts.iter().filter(|start| *start == name).count()).collect()
 }
 
 #[test]

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use willow_core::{
-    LogVersion,
+    LogVersion, WaiterId,
     limiter::{Increment, Limit, Selector},
-    queue::{Ack, BatchOptions, CreateQueue, Dequeue, Enqueue, Order},
+    queue::{Ack, BatchOptions, CreateQueue, Delivery, Dequeue, Enqueue, Order},
 };
 
 use super::contention::{Workers, add_share_of, dice, orders, worker};
@@ -16,7 +16,8 @@ use crate::support::{
 
 const QUEUES: [&str; 4] = ["q", "b", "c", "d"];
 /// Rare cases that longer runs have found.
-const HAVE_FAILED: [u64; 10] = [287, 430, 497, 566, 754, 1014, 1045, 1391, 1670, 2009];
+const HAVE_FAILED: [u64; 16] =
+    [252, 287, 430, 497, 555, 566, 754, 1014, 1045, 1065, 1391, 1670, 2009, 2273, 2489, 2630];
 const FILL_MS: u64 = 10;
 /// Steps after which only the streams' own rhythm is left.
 const WARM_UP: u64 = 40;
@@ -68,6 +69,10 @@ struct Scenario {
     workers: usize,
     /// The pool whose workers never wait.
     polling: Option<usize>,
+    /// Whether they would wait, but always find an item that is under no limit.
+    is_busy: bool,
+    /// Whether the items that are only under the first limit need a hold under the second one to end.
+    has_nested_holds: bool,
 }
 
 /// A run of a scenario. The data of an item is its number.
@@ -80,6 +85,8 @@ struct Run<'a> {
     waiting: BTreeMap<usize, usize>,
     /// The streams that have started since the warm-up.
     starts: Vec<usize>,
+    /// The running items that wait for their holds.
+    nested: Vec<(Delivery, Option<WaiterId>)>,
     faults: Vec<String>,
 }
 
@@ -110,7 +117,23 @@ impl Scenario {
         let is_owner = |stream: &usize| owner.is_some_and(|owner| owner == *stream || draw(2) == 0);
         let owners = (0..streams.len()).filter(is_owner).collect();
         let (guarantee, polling) = (1 + draw(limit - 3), (draw(4) == 0).then(|| streams[0].pool));
-        Self { pools, streams, limit, unit, owners, guarantee, is_rate, has_holds, workers, polling }
+        let is_alone = |pool: usize| pool.checked_sub(1).is_none_or(|previous| !pools[previous].overlaps);
+        let (is_busy, has_nested_holds) =
+            (polling.is_some_and(is_alone) && draw(3) == 0, has_second_limit && draw(3) == 0);
+        Self {
+            pools,
+            streams,
+            limit,
+            unit,
+            owners,
+            guarantee,
+            is_rate,
+            has_holds,
+            workers,
+            polling,
+            is_busy,
+            has_nested_holds,
+        }
     }
 
     fn pool_of(&self, stream: usize) -> &Pool {
@@ -197,8 +220,8 @@ impl Scenario {
 
     /// What has gone wrong in a run.
     fn faults(&self, version: LogVersion, seed: u64) -> Vec<String> {
-        let (streams, waiting, starts, faults) = Default::default();
-        let mut run = Run { scenario: self, workers: self.workers(version), streams, waiting, starts, faults };
+        let (streams, waiting, starts, nested, faults) = Default::default();
+        let mut run = Run { scenario: self, workers: self.workers(version), streams, waiting, starts, nested, faults };
         let mut draw = dice(!seed);
         (0..BACKLOG * self.streams.len()).for_each(|number| run.add(number % self.streams.len()));
         for step in 0..STEPS {
@@ -233,38 +256,60 @@ impl Run<'_> {
         self.workers.receive();
     }
 
+    /// Adds an item that is under no limit.
+    fn add_free(&mut self, number: usize, pool: &Pool) {
+        let items = vec![item(&format!("workers={number} tenant=free"), "")];
+        self.workers.bench.logged.call(Enqueue { queue: Selector::Name(pool.queue.into()), items });
+        self.receive();
+    }
+
+    /// Asks for a hold of one unit.
+    fn hold(&mut self, key_values: &str, ttl_ms: u64) -> Option<WaiterId> {
+        let (key_values, amount, (owner, within, costs)) =
+            (kv(key_values), self.scenario.unit.into(), Default::default());
+        let hold = Increment { key_values, amount, hold_ttl_ms: Some(ttl_ms), wait_ms: 600_000, owner, within, costs };
+        let waiter = self.workers.increment(hold);
+        self.receive();
+        waiter
+    }
+
+    fn stream_of(&self, delivery: &Delivery) -> usize {
+        self.streams[data(delivery).parse::<usize>().expect("a number")]
+    }
+
     fn step(&mut self, draw: &mut impl FnMut(u64) -> u64) {
         let scenario = self.scenario;
         for (number, pool) in scenario.pools.iter().enumerate().filter(|(_, pool)| pool.has_other_work) {
-            let items = vec![item(&format!("workers={number} tenant=free"), "")];
-            self.workers.bench.logged.call(Enqueue { queue: Selector::Name(pool.queue.into()), items });
-            self.receive();
+            self.add_free(number, pool);
         }
-        if scenario.has_holds && self.workers.waiting_increments() < 3 {
-            let (key_values, amount, (owner, within, costs)) =
-                (kv("pool=db"), scenario.unit.into(), Default::default());
-            self.workers.increment(Increment {
-                key_values,
-                amount,
-                hold_ttl_ms: Some(100),
-                wait_ms: 600_000,
-                owner,
-                within,
-                costs,
-            });
-            self.receive();
+        if scenario.has_holds && self.workers.waiting_increments() < 3 + self.nested.len() {
+            self.hold("pool=db", 100);
         }
-        let running = &mut self.workers.running;
-        running.retain(|delivery| !data(delivery).is_empty());
-        if !running.is_empty() {
+        self.workers.running.retain(|delivery| !data(delivery).is_empty());
+        // Under a rate limit, more may start than one in a step. They must not run for longer and longer.
+        for _ in 0..self.workers.running.len().div_ceil(16) {
+            let running = &mut self.workers.running;
             let done = running.remove(draw(running.len().min(2) as u64) as usize);
-            let stream = self.streams[data(&done).parse::<usize>().expect("a number")];
-            let queue = Selector::Name(scenario.pool_of(stream).queue.into());
+            let needs_hold = scenario.has_nested_holds && !scenario.streams[self.stream_of(&done)].has_second_limit;
+            let hold = needs_hold.then(|| self.hold("api=true", 100)).flatten();
+            self.nested.push((done, hold));
+        }
+        while let Some(at) =
+            self.nested.iter().position(|(_, hold)| !hold.is_some_and(|it| self.workers.is_waiting(it)))
+        {
+            let (done, _) = self.nested.remove(at);
+            let queue = Selector::Name(scenario.pool_of(self.stream_of(&done)).queue.into());
             self.workers.bench.logged.call(Ack { queue, items: vec![of(&done)] });
             self.receive();
         }
         if let Some(pool) = scenario.polling {
-            self.workers.poll(&scenario.request(pool));
+            let request = scenario.request(pool);
+            if scenario.is_busy {
+                self.add_free(pool, &scenario.pools[pool]);
+                self.workers.take(Dequeue { max_items: 1, wait_ms: 60_000, ..request });
+            } else {
+                self.workers.poll(&request);
+            }
             self.receive();
         }
         for ms in [FILL_MS, 10 + draw(20)] {

@@ -397,7 +397,9 @@ fn holds_pass_a_reservation_that_waits_for_an_item_in_flight() {
     let mut workers = Workers::new(bench, [worker_of("own", &Order::Priority)]);
     workers.bench.try_enqueue(vec![item("pool=db kind=light", "light")]);
     let hold = Increment { hold_ttl_ms: Some(1000), ..waiting_increment() };
-    (0..3).for_each(|_| workers.increment(hold.clone()));
+    for _ in 0..3 {
+        workers.increment(hold.clone());
+    }
     assert_eq!(workers.waiting_increments(), 1, "two fit beside the job");
     workers.bench.logged.pass(1001);
     workers.receive();
@@ -430,6 +432,14 @@ fn holds_pass_a_reservation_whose_other_limit_waits_for_an_item_in_flight() {
     }
     assert_eq!(workers.running.iter().map(data).collect::<Vec<_>>(), ["pool=db kind=db"]);
     for number in 0..200 {
+        if number == 150 {
+            // The reservation blocks this item, whose own claim then stands ahead of the holds.
+            workers.bench.try_enqueue(vec![item("api=true kind=api", "behind")]);
+            workers.increment(hold.clone());
+            workers.increment(hold.clone());
+            (0..2).for_each(|_| workers.bench.logged.pass(101));
+            workers.receive();
+        }
         workers.increment(hold.clone());
         assert_eq!(workers.waiting_increments(), 0, "hold {number}");
         workers.bench.logged.pass(101);
@@ -439,4 +449,54 @@ fn holds_pass_a_reservation_whose_other_limit_waits_for_an_item_in_flight() {
     workers.receive();
     assert_eq!(workers.starts.last().expect("a start"), "pool=db api=true kind=both");
     check_replay_and_restore(&mut workers.bench.logged, 1);
+}
+
+fn short_hold(key_values: &str) -> Increment {
+    Increment { key_values: kv(key_values), hold_ttl_ms: Some(100), ..waiting_increment() }
+}
+
+/// The limits `db` and `api` have one slot each, and that of `db` is guaranteed to `kind=own`.
+fn with_two_limits_and_a_share() -> Workers {
+    let mut bench = limited_to(1);
+    bench.rule("api", "api=true", 1);
+    add_share_of(&mut bench, "kind=own", 1);
+    Workers::new(bench, [worker_of("own", &Order::Priority)])
+}
+
+#[test]
+fn a_share_passes_what_is_reserved_for_a_borrower_that_waits_for_another_limit() {
+    let mut workers = with_two_limits_and_a_share();
+    workers.increment(Increment { hold_ttl_ms: Some(600_000), ..short_hold("api=true") });
+    workers.increment(short_hold("pool=db api=true"));
+    for _ in 0..100 {
+        assert_eq!(workers.increment(short_hold("pool=db")), None);
+        workers.bench.logged.pass(101);
+    }
+    workers.bench.apply(Increment { wait_ms: 0, ..short_hold("pool=db") }).expect_err("it is reserved");
+    assert_eq!(workers.increment(short_hold("pool=db kind=own")), None);
+    workers.bench.enqueue(item("pool=db kind=own", "own"));
+    workers.bench.logged.pass(101);
+    workers.receive();
+    assert_eq!(workers.starts, ["own"]);
+    check_replay_and_restore(&mut workers.bench.logged, 1);
+}
+
+#[test]
+fn a_share_and_two_reservations_do_not_wait_for_each_other() {
+    let mut workers = with_two_limits_and_a_share();
+    workers.increment(short_hold("pool=db kind=own"));
+    workers.increment(short_hold("pool=db api=true"));
+    for round in 0..250 {
+        if round == 110 {
+            // It waits behind the reservation of the borrower under `api`, and gets one of its own under `db`.
+            workers.increment(short_hold("pool=db api=true kind=own"));
+        }
+        workers.increment(short_hold("pool=db kind=own"));
+        let _may_be_reserved = workers.bench.apply(Increment { wait_ms: 0, ..short_hold("api=true") });
+        workers.bench.logged.pass(101);
+    }
+    (0..5).for_each(|_| workers.bench.logged.pass(101));
+    workers.receive();
+    assert_eq!(workers.waiting_increments(), 0);
+    check_replay_and_restore(&mut workers.bench.logged, 2);
 }

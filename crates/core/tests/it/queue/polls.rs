@@ -45,6 +45,15 @@ enum Others {
 
 /// The number of light items that end before the polled one starts, at most 100.
 fn ended_before(polled: Polled, others: Others, order: &Order) -> usize {
+    ended_until(polled, others, order, |bench| !bench.take(request("polled", order, 0)).is_empty())
+}
+
+fn ended_until(
+    polled: Polled,
+    others: Others,
+    order: &Order,
+    mut has_started: impl FnMut(&mut Bench) -> bool,
+) -> usize {
     let mut bench = limited_to(3);
     bench.rule("api", "api=true", 3);
     add_share(&mut bench, "own=true");
@@ -56,7 +65,7 @@ fn ended_before(polled: Polled, others: Others, order: &Order) -> usize {
     add_light(&mut bench, 200);
     let mut workers = Workers::new(bench, (others == Others::Wait).then(|| request("light", order, 3_600_000)));
     for ended in 0..100 {
-        if !workers.bench.take(request("polled", order, 0)).is_empty() {
+        if has_started(&mut workers.bench) {
             check_replay_and_restore(&mut workers.bench.logged, ended as u64);
             return ended;
         }
@@ -81,6 +90,37 @@ fn a_polled_item_starts_although_others_take_each_slot_at_once() {
         let ended = ended_before(Polled::TwoLimits, others, &order);
         assert!(ended <= 11, "{order:?}: {ended}");
     }
+}
+
+/// Asks for one item while there is another one under no limit. True if it gets the limited one.
+fn asks_while_busy(bench: &mut Bench, request: &Dequeue) -> bool {
+    bench.enqueue(item("kind=polled tenant=free", "free"));
+    let deliveries = bench.take(request.clone());
+    bench.ack(&deliveries[0]);
+    data(&deliveries[0]) == "polled"
+}
+
+#[test]
+fn a_worker_that_always_finds_other_work_gets_its_limited_item() {
+    let prefetch = Dequeue { is_prefetch: true, ..poll("polled") };
+    for request in [poll("polled"), request("polled", &Order::Priority, 60_000), prefetch] {
+        for others in [Others::Wait, Others::Poll] {
+            let ended = [Polled::Share, Polled::Heavy, Polled::TwoLimits]
+                .map(|polled| ended_until(polled, others, &Order::Priority, |bench| asks_while_busy(bench, &request)));
+            assert!(ended[0] == 1 && ended[1] == 4 && ended[2] <= 12, "{request:?}, {others:?}: {ended:?}");
+        }
+    }
+}
+
+#[test]
+fn a_busy_pool_reserves_nothing_against_itself() {
+    let mut bench = limited_to(1);
+    bench.try_enqueue(vec![item("pool=db kind=polled n=1", "polled"); 2]);
+    let running = bench.take(poll("polled"));
+    assert!((0..30).all(|_| !asks_while_busy(&mut bench, &poll("polled"))));
+    bench.enqueue(with(item("pool=db kind=polled n=2", "urgent"), |it| it.priority = Some(1)));
+    bench.ack(&running[0]);
+    assert_eq!(bench.take(poll("polled")).iter().map(data).collect::<Vec<_>>(), ["urgent"]);
 }
 
 #[test]
@@ -109,7 +149,9 @@ fn a_polled_heavy_item_starts_among_holds() {
 fn a_polled_item_starts_among_holds_that_keep_waiting() {
     let mut workers = Workers::new(limited_to(1), []);
     let waiting = || Increment { wait_ms: 600_000, ..hold(1) };
-    (0..3).for_each(|_| workers.increment(waiting()));
+    for _ in 0..3 {
+        workers.increment(waiting());
+    }
     workers.bench.enqueue(item("pool=db kind=polled", "polled"));
     let started = (0..40).position(|_| {
         workers.bench.logged.pass(251);
@@ -147,21 +189,27 @@ fn others_get_the_capacity_beside_what_is_kept() {
 }
 
 #[test]
-fn a_worker_that_polls_too_rarely_keeps_capacity_idle_after_one_poll_in_eleven() {
-    let (mut workers, mut running) = with_kept_slot(limited_to(3));
-    let mut idle = Vec::new();
-    for _ in 0..22 {
-        (0..30).for_each(|_| workers.bench.logged.pass(1000));
-        workers.receive();
-        running.append(&mut workers.running);
-        assert_eq!(running.len(), 3, "it has lapsed");
-        assert!(workers.bench.take(poll("own")).is_empty());
-        workers.bench.ack(&running.remove(0));
-        workers.receive();
-        idle.push(workers.running.is_empty());
+fn a_worker_that_comes_too_rarely_keeps_capacity_idle_after_one_request_in_eleven() {
+    for is_busy in [false, true] {
+        let (mut workers, mut running) = with_kept_slot(limited_to(3));
+        let mut idle = Vec::new();
+        for _ in 0..22 {
+            (0..30).for_each(|_| workers.bench.logged.pass(1000));
+            workers.receive();
+            running.append(&mut workers.running);
+            assert_eq!(running.len(), 3, "it has lapsed");
+            if is_busy {
+                workers.bench.enqueue(item("kind=own tenant=free", "free"));
+            }
+            let taken = workers.bench.take(request("own", &Order::Priority, if is_busy { 60_000 } else { 0 }));
+            assert!(taken.iter().all(|delivery| data(delivery) == "free"));
+            workers.bench.ack(&running.remove(0));
+            workers.receive();
+            idle.push(workers.running.is_empty());
+        }
+        assert_eq!(idle.iter().filter(|is_idle| **is_idle).count(), 2, "{idle:?}");
+        check_replay_and_restore(&mut workers.bench.logged, 2);
     }
-    assert_eq!(idle.iter().filter(|is_idle| **is_idle).count(), 2, "{idle:?}");
-    check_replay_and_restore(&mut workers.bench.logged, 2);
 }
 
 #[test]
