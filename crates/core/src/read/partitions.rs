@@ -333,6 +333,9 @@ pub struct FoundWork {
     /// Whether a part of a loan is unused, so that a global limit may not block the next item.
     #[serde(rename = "+18 has_spare_loan")]
     pub has_spare_loan: bool,
+    /// Whether capacity is reserved for a worker that polls or is busy, and is idle or about to lapse unless that worker comes.
+    #[serde(rename = "+23 awaits_poll")]
+    pub awaits_poll: bool,
 }
 
 impl Answer for FindWork {
@@ -354,6 +357,7 @@ impl Answer for FindWork {
                 .collect(),
             is_waiting: self.requests.iter().any(|id| is_waiting(id) == Some(true)),
             may_deliver: space.queues.may_deliver(self.queue).ok_or(queue::Error::NoSuchQueue)?,
+            awaits_poll: space.queues.awaits_poll(self.queue, &space.limiter),
             has_global_limits: space.limiter.may_have_rule_without(&space.as_partition()?.key),
             short: space.limiter.short_buckets(None, lookup.now_ms).0,
             has_spare_loan: lookup.version.has(Feature::LoanCeilings) && space.limiter.has_spare_loan(lookup.now_ms),

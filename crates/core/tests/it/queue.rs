@@ -8,6 +8,7 @@ mod contention_model;
 mod costs;
 pub(crate) mod dependencies;
 mod deployments_model;
+mod drain_model;
 mod failures;
 mod fair;
 mod finished;

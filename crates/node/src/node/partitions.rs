@@ -24,6 +24,7 @@ mod pages;
 pub(super) mod phase;
 mod reads;
 mod repeats;
+mod returning_workers;
 mod router;
 mod scaling;
 mod sessions;

@@ -66,8 +66,8 @@ impl Limiter {
     /// The first in the wait queue of a bucket that an item, or else an increment, must not pass.
     ///
     /// Increments pass all claims unless only increments are in the way of the first one, because an item in flight may need a hold to
-    /// finish. No other item starts meanwhile, and older waiters are served, so this ends. A partition does not know which items are in
-    /// flight under a global limit.
+    /// finish. No other item starts meanwhile, and older waiters are served, so this ends. Under a global limit, the lender
+    /// knows of the items in other partitions.
     pub(in crate::limiter) fn first_in_line(
         &self,
         bucket: &Bucket,
@@ -88,13 +88,14 @@ impl Limiter {
         let running = if terms.limit.per_ms().is_none() { u128::from(bucket.used_by_items) } else { 0 };
         !self.has_plain_wait_queues
             && is_of_items(key_values)
-            && !self.is_global(bucket.limit)
             && terms.could_fit(amount)
             && (line.blocked_here.range(..id).next().is_some()
-                || !terms.fits(running + self.reserved(bucket, *id), amount))
+                || !terms.fits(running + self.reserved(bucket, *id), amount)
+                || self.has_share_waiting_for_items(bucket)
+                || self.is_lent_to_increments(bucket.limit, &bucket.values))
     }
 
-    /// The same for the bucket that blocks it. If it fits there, it waits behind a share, which may wait for items.
+    /// The same for the bucket that blocks it. Under a global limit, a partition hears of items only if increments wait there.
     fn is_blocked_by_items(&self, id: WaiterId) -> bool {
         let Some(slot) = self.waiters.slot(&id) else { return false };
         let Waiter { key_values, lines: Some(lines), .. } = self.waiter(slot) else { return false };
@@ -102,13 +103,11 @@ impl Limiter {
         values_of(self.rule_set.pattern(lines.blocked_by), &pairs(key_values), &mut values);
         let bucket = self.buckets.find(lines.blocked_by, &values);
         let Some(bucket) = bucket.map(|bucket| self.buckets.get(bucket)) else { return false };
-        let terms = self.rule_set.terms(bucket.limit);
-        let is_behind_share = !self.has_plain_wait_queues
+        let is_unknown = !self.has_plain_wait_queues
             && is_of_items(key_values)
-            && self.share_buckets(bucket).next().is_some()
-            && terms.limit.per_ms().is_none()
-            && terms.fits(bucket.used, self.wanted(slot, bucket.limit));
-        is_behind_share || self.may_wait_for_items(slot, bucket)
+            && self.is_global(bucket.limit)
+            && self.rule_set.terms(bucket.limit).limit.per_ms().is_none();
+        is_unknown || self.may_wait_for_items(slot, bucket)
     }
 
     /// What counts in a bucket now.
@@ -116,7 +115,7 @@ impl Limiter {
         self.begun(bucket.limit, &bucket.values, now_ms).unwrap_or(bucket.used)
     }
 
-    /// The most that a request which comes now can get at once.
+    /// The most that an item which comes now can get at once.
     pub(in crate::limiter) fn capacity_for_newcomers(&self, bucket: Slot<Bucket>, now_ms: u64) -> u64 {
         let bucket = self.buckets.get(bucket);
         if let Some((limit, values)) = self.bucket_around(bucket) {
@@ -125,9 +124,9 @@ impl Limiter {
         let terms = self.rule_set.terms(bucket.limit);
         match &bucket.line {
             _ if !terms.denies() => u64::MAX,
-            None => terms.headroom(self.unavailable_in(bucket, now_ms)),
+            None => terms.headroom(self.unavailable_in(bucket, true, now_ms)),
             Some(line) if line.blocked_here.is_empty() => {
-                terms.headroom(self.unavailable_in(bucket, now_ms) + self.reserved(bucket, NEWCOMER))
+                terms.headroom(self.unavailable_in(bucket, true, now_ms) + self.reserved(bucket, NEWCOMER))
             }
             Some(_) => 0,
         }

@@ -12,7 +12,10 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
-use super::{denial::clamp, fairness::NEWCOMER};
+use super::{
+    denial::clamp,
+    fairness::{NEWCOMER, Requester},
+};
 use crate::types::partition::TotalUsage;
 use crate::{
     Feature, WaiterId,
@@ -22,7 +25,7 @@ use crate::{
         BucketId, Limiter,
         state::{
             bucket::{Bucket, pairs, values_of},
-            rows::{BucketStarts, LimitRef, WaiterKind},
+            rows::{BucketStarts, LimitRef, Waiter, WaiterKind, is_of_items},
         },
     },
     limits,
@@ -63,6 +66,9 @@ pub(in crate::limiter) struct Loan {
     bucket: GlobalBucket,
     amount: u64,
     generation: u64,
+    /// See [`SetLoans::for_increments`].
+    #[serde(rename = "+23 is_for_increments")]
+    is_for_increments: bool,
 }
 
 impl Row for Loan {
@@ -116,6 +122,9 @@ pub struct SetLoans {
     pub generation: u64,
     /// The new amounts.
     pub loans: Vec<(GlobalBucket, u64)>,
+    /// The buckets whose new loans no item may use. A heavy item waits for running ones to end, which may need holds to do so.
+    #[serde(rename = "+23 for_increments")]
+    pub for_increments: Vec<GlobalBucket>,
 }
 
 /// Reads what a partition uses and needs of global limits.
@@ -186,6 +195,26 @@ pub struct BucketUsage {
     /// Names the usage of the bucket in [`crate::partition::Ceilings`].
     #[serde(rename = "+18 id")]
     pub id: Option<Id>,
+    /// The part of `used` that is items in flight. 0 under a window, like the next fields.
+    #[serde(rename = "+23 used_by_items")]
+    pub used_by_items: u64,
+    /// Whether `need` is that of an item.
+    #[serde(rename = "+23 is_need_of_item")]
+    pub is_need_of_item: bool,
+    /// What the first waiting increment would add to `used`, also if an item is ahead of it.
+    #[serde(rename = "+23 increment_need")]
+    pub increment_need: u64,
+    /// See [`SetLoans::for_increments`].
+    #[serde(rename = "+23 is_for_increments")]
+    pub is_for_increments: bool,
+}
+
+impl BucketUsage {
+    /// Whether its need is that of an item which fits only after one of those has ended that use so much in all partitions.
+    #[must_use]
+    pub const fn waits_for_items(&self, used_by_items: u64) -> bool {
+        self.is_need_of_item && self.need > self.limit.saturating_sub(used_by_items)
+    }
 }
 
 impl Limiter {
@@ -255,10 +284,18 @@ impl Limiter {
         self.loans.by_key(bucket).filter(|loan| Some(loan.generation) == generation).map_or(0, |loan| loan.amount)
     }
 
-    /// The part of a global limit that this partition has not borrowed.
-    fn withheld(&self, limit: LimitRef, values: &[u8]) -> u128 {
-        let most = self.rule_set.terms(limit).limit.most().unwrap_or(0);
-        most.saturating_sub(self.loan(&self.global_bucket(limit, values))).into()
+    pub(in crate::limiter) fn is_lent_to_increments(&self, limit: LimitRef, values: &[u8]) -> bool {
+        self.is_global(limit) && self.is_for_increments(&self.global_bucket(limit, values))
+    }
+
+    fn is_for_increments(&self, bucket: &GlobalBucket) -> bool {
+        self.loans.by_key(bucket).is_some_and(|loan| loan.is_for_increments) && self.loan(bucket) > 0
+    }
+
+    /// The part of a global limit that this partition has not borrowed for an item, or else for an increment.
+    fn withheld(&self, limit: LimitRef, values: &[u8], for_item: bool) -> u128 {
+        let (most, bucket) = (self.rule_set.terms(limit).limit.most().unwrap_or(0), self.global_bucket(limit, values));
+        most.saturating_sub(if for_item && self.is_for_increments(&bucket) { 0 } else { self.loan(&bucket) }).into()
     }
 
     /// The same for any limit, and the bucket in which these key values count.
@@ -268,7 +305,7 @@ impl Limiter {
         }
         let mut values = Vec::new();
         values_of(self.rule_set.pattern(limit), &pairs(key_values), &mut values);
-        self.withheld(limit, &values)
+        self.withheld(limit, &values, is_of_items(key_values))
     }
 
     /// Whether `totals` show that a limit has capacity for a request, so that at most a loan is missing.
@@ -290,15 +327,15 @@ impl Limiter {
         })
     }
 
-    /// What is used here, or is not borrowed.
-    pub(in crate::limiter) fn unavailable_in(&self, bucket: &Bucket, now_ms: u64) -> u128 {
+    /// What is used here, or is not borrowed for an item, or else for an increment.
+    pub(in crate::limiter) fn unavailable_in(&self, bucket: &Bucket, for_item: bool, now_ms: u64) -> u128 {
         self.used_in(bucket, now_ms)
             + if self.is_throttled(bucket, now_ms) { u64::MAX.into() } else { 0 }
-            + if self.is_global(bucket.limit) { self.withheld(bucket.limit, &bucket.values) } else { 0 }
+            + if self.is_global(bucket.limit) { self.withheld(bucket.limit, &bucket.values, for_item) } else { 0 }
     }
 
     pub(crate) fn set_loans(&mut self, command: SetLoans, cx: &mut Context) -> Result<(), PartitionError> {
-        let SetLoans { fence, generation, loans } = command;
+        let SetLoans { fence, generation, loans, for_increments } = command;
         let is_newest = |borrower: &&mut Borrower| borrower.fence <= fence || bugs::is_on(Bug::OldLenderAccepted);
         let borrower = self.borrower.get_mut(Slot::MIN).filter(is_newest).ok_or(PartitionError::StaleMap)?;
         borrower.fence = fence;
@@ -316,18 +353,40 @@ impl Limiter {
             }
             if amount > 0 {
                 self.loan_requests.slot(&bucket).and_then(|served| self.loan_requests.remove(served));
-                self.loans.insert(Loan { bucket, amount, generation });
+                let is_for_increments = for_increments.contains(&bucket);
+                self.loans.insert(Loan { bucket, amount, generation, is_for_increments });
             }
         }
         self.serve_due(Vec::new(), cx);
         Ok(())
     }
 
-    /// See [`BucketUsage::need`]. Items count only if they have a worker.
-    fn loan_needed(&self, slot: Slot<Bucket>, now_ms: u64, has_worker: HasWorker<'_>) -> Option<u64> {
+    /// See [`BucketUsage::need`], and whether that is for an item. Items count only if they have a worker.
+    fn loan_needed(&self, slot: Slot<Bucket>, now_ms: u64, has_worker: HasWorker<'_>) -> Option<(u64, bool)> {
         let bucket = self.buckets.get(slot);
+        let is_item = |(_, waiter): (WaiterId, Slot<Waiter>)| is_of_items(&self.waiter(waiter).key_values);
+        let for_item = self.first_in_line(bucket, true).is_none_or(is_item);
+        let passing = || {
+            let headroom = self.rule_set.terms(bucket.limit).headroom(self.unavailable_in(bucket, false, now_ms));
+            let passes = for_item && self.first_in_line(bucket, false).is_some_and(|first| !is_item(first));
+            self.increment_need(bucket).filter(|need| passes && *need > headroom)
+        };
+        let first = self.need_of_first(bucket, for_item, now_ms, has_worker);
+        first.map(|need| (need, for_item)).or_else(|| Some((passing()?, false)))
+    }
+
+    fn increment_need(&self, bucket: &Bucket) -> Option<u64> {
+        let line = bucket.line.as_deref()?;
+        let (age, amount) =
+            line.increments_here.first_key_value().map(|(age, it)| (*age, self.wanted(*it, bucket.limit)))?;
+        let request = Requester { age, increment: Some(amount), share: None };
+        let need = amount.saturating_add(clamp(self.reserved_against((line, bucket.limit), request).amount));
+        self.rule_set.terms(bucket.limit).could_fit(need).then_some(need)
+    }
+
+    fn need_of_first(&self, bucket: &Bucket, for_item: bool, now_ms: u64, has_worker: HasWorker<'_>) -> Option<u64> {
         let (line, terms) = (bucket.line.as_deref()?, self.rule_set.terms(bucket.limit));
-        let headroom = terms.headroom(self.unavailable_in(bucket, now_ms));
+        let headroom = terms.headroom(self.unavailable_in(bucket, for_item, now_ms));
         let first = line.blocked_here.first_key_value();
         let reserved = clamp(self.reserved(bucket, first.map_or(NEWCOMER, |(age, _)| *age)));
         let amount = match first {
@@ -392,14 +451,21 @@ impl Limiter {
         let frees_ms = window.and_then(|(key, window)| self.starts.by_key(&key.id)?.starts.next_end_ms(window, now_ms));
         let awaited = slot.and_then(|slot| self.loan_needed(slot, now_ms, has_worker));
         let need = awaited
-            .or_else(|| self.requested_loan(bucket, now_ms))
+            .or_else(|| Some((self.requested_loan(bucket, now_ms)?, false)))
             .or_else(|| self.loan_needed(slot?, now_ms, &mut |_| true));
         let has_ceilings = lookup.version.has(Feature::LoanCeilings);
+        let has_items =
+            lookup.version.has(Feature::BestItemFirst) && self.rule_set.terms(limit).limit.per_ms().is_none();
+        let running = slot.filter(|_| has_items).map(|slot| self.buckets.get(slot));
         Some(BucketUsage {
+            used_by_items: running.map_or(0, |bucket| bucket.used_by_items),
+            is_need_of_item: has_items && need.is_some_and(|(_, for_item)| for_item),
+            increment_need: running.and_then(|bucket| self.increment_need(bucket)).unwrap_or(0),
+            is_for_increments: self.is_for_increments(bucket),
             limit: self.rule_set.terms(limit).headroom(0),
             used: self.used_of(limit, &bucket.values, now_ms),
             loan: self.loan(bucket),
-            need: need.unwrap_or(0),
+            need: need.map_or(0, |(need, _)| need),
             frees_in_ms: frees_ms.map(|at_ms| at_ms.saturating_sub(now_ms)),
             has_no_waiter: has_ceilings && awaited.is_none() && !bugs::is_on(Bug::ReservationOutlivesDemand),
             id: has_ceilings.then(|| self.usage_id(limit, &bucket.values, now_ms)),

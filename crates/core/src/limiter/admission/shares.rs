@@ -157,7 +157,7 @@ impl Limiter {
         if bucket.line.as_ref().is_none_or(|line| line.blocked_here.is_empty() || line.kept.contains(age)) {
             return false;
         }
-        let first = self.first_entitled(bucket, target.now_ms);
+        let first = self.first_entitled_before(bucket, is_of_items(&target.key_values), target.now_ms);
         if self.is_entitled(target, applied.limit, applied.requested, age) {
             first.is_some_and(|(first, _)| first < age)
         } else {
@@ -192,12 +192,42 @@ impl Limiter {
 
     /// The oldest in the wait queue of a bucket who is entitled.
     pub(in crate::limiter) fn first_entitled(&self, bucket: &Bucket, now_ms: u64) -> Option<First> {
-        let entitled = |share: ShareInUse<'_>| {
+        self.all_entitled(bucket, now_ms).min()
+    }
+
+    /// The same that an item, or else an increment, must not pass. See [`Limiter::first_in_line`].
+    pub(in crate::limiter) fn first_entitled_before(
+        &self,
+        bucket: &Bucket,
+        for_item: bool,
+        now_ms: u64,
+    ) -> Option<First> {
+        let first = self.first_entitled(bucket, now_ms)?;
+        if for_item || !self.needs_items_to_end(first.1, bucket) {
+            return Some(first);
+        }
+        self.all_entitled(bucket, now_ms).filter(|(_, slot)| !is_of_items(&self.waiter(*slot).key_values)).min()
+    }
+
+    fn all_entitled(&self, bucket: &Bucket, now_ms: u64) -> impl Iterator<Item = First> {
+        self.share_buckets(bucket).filter_map(move |share| {
+            let share = self.share_in_use(self.buckets.get(share), now_ms)?;
             self.first_of(&share).filter(|(_, slot)| self.wanted(*slot, share.limit) <= share.rest())
-        };
-        self.share_buckets(bucket)
-            .filter_map(|share| entitled(self.share_in_use(self.buckets.get(share), now_ms)?))
-            .min()
+        })
+    }
+
+    /// Whether the first who is entitled waits for an item in flight to end, and so does everybody behind it.
+    pub(super) fn has_share_waiting_for_items(&self, bucket: &Bucket) -> bool {
+        // Without a window, the time plays no part.
+        self.rule_set.terms(bucket.limit).limit.per_ms().is_none()
+            && self.first_entitled(bucket, 0).is_some_and(|(_, slot)| self.needs_items_to_end(slot, bucket))
+    }
+
+    fn needs_items_to_end(&self, slot: Slot<Waiter>, bucket: &Bucket) -> bool {
+        let terms = self.rule_set.terms(bucket.limit);
+        !self.has_plain_wait_queues
+            && terms.limit.per_ms().is_none()
+            && !terms.fits(bucket.used_by_items.into(), self.wanted(slot, bucket.limit))
     }
 
     /// The first in the wait queue of a share that its guarantee could ever serve.
@@ -310,6 +340,16 @@ impl Limiter {
         if self.rule_set.has_any_shares() {
             let shares: Vec<_> = self.share_buckets(self.buckets.get(bucket)).collect();
             shares.into_iter().for_each(|share| self.notify_watchers(share));
+        }
+    }
+
+    /// [`Limiter::await_capacity`] for the watched shares of a bucket. One that a waiter has blocked may have found the window empty, and
+    /// so no start whose end it could wait for.
+    pub(in crate::limiter) fn await_capacity_for_shares(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
+        if self.rule_set.has_any_shares() && cx.has(Feature::BestItemFirst) {
+            let shares = self.share_buckets(self.buckets.get(bucket));
+            let watched: Vec<_> = shares.filter(|share| self.is_watched(*share)).collect();
+            watched.into_iter().for_each(|share| self.await_capacity(share, cx));
         }
     }
 

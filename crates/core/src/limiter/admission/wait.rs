@@ -262,6 +262,7 @@ impl Limiter {
             self.serve_line(bucket, cx);
             self.notify_watchers(bucket);
             self.notify_shares(bucket);
+            self.await_capacity_for_shares(bucket, cx);
             self.await_capacity_if_needed(bucket, cx);
             self.drop_if_unused(bucket);
         }
@@ -300,13 +301,16 @@ impl Limiter {
         let line = bucket.line.as_deref().filter(|_| !self.rule_set.is_share(bucket.limit))?;
         let increment =
             || self.first_in_line(bucket, false).filter(|(_, it)| !is_of_items(&self.waiter(*it).key_values));
-        let entitled = self.first_entitled(bucket, now_ms);
-        let (age, slot) = entitled.or_else(increment).or_else(|| self.first_in_line(bucket, true))?;
+        let first = self.first_entitled_before(bucket, false, now_ms);
+        let other = first.is_none().then(increment).flatten();
+        let entitled = first.or_else(|| other.is_none().then(|| self.first_entitled(bucket, now_ms)).flatten());
+        let (age, slot) = entitled.or(other).or_else(|| self.first_in_line(bucket, true))?;
         let (waiter, amount, terms) =
             (self.waiter(slot), self.wanted(slot, bucket.limit), self.rule_set.terms(bucket.limit));
         let share = entitled.and_then(|_| waiter.lines.as_ref()?.share);
         let request = Requester { age, increment: (!is_of_items(&waiter.key_values)).then_some(amount), share };
-        let taken = self.unavailable_in(bucket, now_ms) + self.reserved_against((line, bucket.limit), request).amount;
+        let taken = self.unavailable_in(bucket, request.increment.is_none(), now_ms)
+            + self.reserved_against((line, bucket.limit), request).amount;
         (!terms.denies() || terms.fits(taken, amount) || !terms.could_fit(amount)).then_some((age, slot))
     }
 

@@ -47,9 +47,6 @@ pub(in crate::limiter) enum WatchEvent {
 pub(crate) struct OvertakenWatch {
     pub(crate) bucket: BucketId,
     pub(crate) amount: u64,
-    /// The most that may be reserved. Under a global concurrency limit, more would deadlock running items that take holds: see
-    /// [`Limiter::first_in_line`].
-    pub(crate) most: u64,
 }
 
 /// An increment has begun to wait for a bucket that the queue watches.
@@ -157,12 +154,8 @@ impl Limiter {
         };
         let limits: Vec<_> = limits.iter().filter(may_reserve).collect();
         for (slot, amount) in self.competing_in(limits.into_iter(), cx) {
-            let of = self.buckets.get(slot);
-            let limit = self.bucket_around(of).map_or(of.limit, |(limit, _)| limit);
-            let is_capped = self.is_global(limit) && self.rule_set.terms(limit).limit.per_ms().is_none();
-            let most = if is_capped { amount } else { u64::MAX };
-            let bucket = of.line.as_ref().and_then(|line| line.bucket_id);
-            self.overtaken_watches.extend(bucket.map(|bucket| OvertakenWatch { bucket, amount, most }));
+            let bucket = self.buckets.get(slot).line.as_ref().and_then(|line| line.bucket_id);
+            self.overtaken_watches.extend(bucket.map(|bucket| OvertakenWatch { bucket, amount }));
         }
     }
 

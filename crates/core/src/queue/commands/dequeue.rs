@@ -78,7 +78,7 @@ impl Dequeue {
             return Ok(Outcome::Dequeued(taken.items).into());
         }
         let waiter = cx.new_waiter().ok_or(Refusal::TooManyWaiters)?;
-        if self.wait_ms > 0 && taken.items.is_empty() {
+        if self.waits_long() && taken.items.is_empty() {
             forget_polls(queues, queue, &self, limiter, cx);
         }
         let deadline_ms = cx.after(if self.wait_ms == 0 { SEARCH_MS } else { self.wait_ms });

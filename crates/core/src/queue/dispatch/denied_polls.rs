@@ -1,4 +1,4 @@
-//! When a request that limits have denied, and that does not wait, reserves capacity. [`super::polls`] explains why, and what becomes of it.
+//! When a request that limits have denied, and that does not wait long, reserves capacity. [`super::polls`] explains why, and what becomes of it.
 
 use super::{
     blocked_lists::{awaited_by, first_wanted},
@@ -21,7 +21,7 @@ pub(super) fn note_denied(queues: &Queues, (slot, amount): (Slot<Channel>, u64),
     picker.denied.push(DeniedChannel { slot, passed_by, amount });
 }
 
-/// A request has got so many items. Unless it waits now, it can reserve in one bucket for each item that is missing, and at least in one.
+/// A request has got so many items. Unless it waits long now, it can reserve in one bucket for each item that is missing, and at least in one.
 pub(super) fn reserve_for_poll(
     queues: &mut Queues,
     taken: usize,
@@ -32,8 +32,7 @@ pub(super) fn reserve_for_poll(
     let (mut denied, dequeue) = (std::mem::take(&mut picker.denied), picker.dequeue);
     let missing = dequeue.items_at_once().saturating_sub(taken);
     let is_served = missing == 0 || taken > 0 && dequeue.batch.is_none();
-    // After a prefetch without items, the worker asks again when it has a free slot.
-    if denied.is_empty() || !is_served && (dequeue.wait_ms > 0 || dequeue.is_prefetch) {
+    if denied.is_empty() || !is_served && dequeue.waits_long() {
         return;
     }
     denied.retain(|it| queues.channels.get(it.slot).is_some());

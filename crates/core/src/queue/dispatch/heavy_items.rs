@@ -86,12 +86,12 @@ pub(super) fn reserve_for_heavier(
 /// One for which no worker waits needs a poll first.
 pub(super) fn reserve_after_request(
     queues: &mut Queues,
-    OvertakenWatch { bucket, amount, most }: OvertakenWatch,
+    OvertakenWatch { bucket, amount }: OvertakenWatch,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
     if cx.has(Feature::BestItemFirst)
-        && let Some(passed) = passed_channel(queues, &[(bucket, most)], None, cx)
+        && let Some(passed) = passed_channel(queues, &[(bucket, u64::MAX)], None, cx)
     {
         show_to_polls(queues, passed, amount, limiter);
     }
@@ -100,7 +100,6 @@ pub(super) fn reserve_after_request(
         let row = queues.channel_row(*slot);
         let Some(by @ BlockedBy::Limit { weight, .. }) = row.blocked_by else { return false };
         weight > amount
-            && weight <= most
             && queues.state(row.queue).pools.is_closed(by)
             && entry_without_claim(queues, *slot, cx).is_some()
     });

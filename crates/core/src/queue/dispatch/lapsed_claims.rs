@@ -101,7 +101,7 @@ pub(in crate::queue) fn keep_wanted_claims(
     }
 }
 
-/// A worker begins to wait. The capacity of the channels that it wants is no longer kept for a poll, because that was probably its own.
+/// A worker begins a long wait. The capacity of the channels that it wants is no longer kept for a poll, because that was probably its own.
 pub(in crate::queue) fn forget_polls(
     queues: &mut Queues,
     queue: Slot<QueueRow>,

@@ -1,5 +1,5 @@
 //! Workers that poll never wait, so nothing shows that they want a channel, and capacity is gone again when they come back. A dequeue that
-//! may wait is a poll, too, if it finds other work at once.
+//! may wait is a poll, too, if it finds other work at once, or waits so briefly that its worker may mostly pause.
 //!
 //! ```text
 //!  work passes a blocked channel for which no worker waits         ──► it becomes ready, so that a poll tries it
@@ -28,14 +28,24 @@ use crate::{
         Queues,
         state::{
             pauses::pause_of,
-            rows::{BlockedBy, Channel},
+            rows::{BlockedBy, Channel, QueueRow},
         },
     },
     table::Slot,
+    types::dequeue::Dequeue,
 };
 
 /// The most sets of a bucket that are looked at, and the most channels of each.
 const LOOKED_AT: usize = 16;
+
+/// A shorter wait counts as a poll.
+const LONG_WAIT_MS: u64 = 10_000;
+
+impl Dequeue {
+    pub(in crate::queue) const fn waits_long(&self) -> bool {
+        self.wait_ms >= LONG_WAIT_MS
+    }
+}
 
 pub(super) fn has_waiting_worker(queues: &Queues, slot: Slot<Channel>, cx: &mut Context) -> bool {
     !takers_of(queues, slot, COMPARED_MAX, cx).is_empty()
@@ -116,6 +126,12 @@ pub(super) fn kept_channel(
     polled
         .filter(|slot| is_kept(queues, *slot, limiter))
         .find(|slot| may_take(&queues.channels, queues.state(picker.queue), picker, *slot))
+}
+
+/// Whether capacity is kept for a poll of this queue, or the claim of one is about to lapse.
+pub(in crate::queue) fn awaits_poll(queues: &Queues, queue: Slot<QueueRow>, limiter: &Limiter) -> bool {
+    let is_unwanted = |slot| queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.is_unwanted);
+    queues.waiting_claims.polled(queue).take(LOOKED_AT).any(|slot| is_kept(queues, slot, limiter) || is_unwanted(slot))
 }
 
 /// Whether the Limiter keeps capacity for the next item of a channel.

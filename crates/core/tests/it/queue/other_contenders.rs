@@ -500,3 +500,25 @@ fn a_share_and_two_reservations_do_not_wait_for_each_other() {
     assert_eq!(workers.waiting_increments(), 0);
     check_replay_and_restore(&mut workers.bench.logged, 2);
 }
+
+#[test]
+fn holds_pass_a_heavy_item_of_a_share_that_waits_for_running_borrowers() {
+    let mut bench = limited_to(4);
+    add_share_of(&mut bench, "kind=own", 3);
+    bench.try_enqueue(vec![item("pool=db kind=job", "job"); 3]);
+    let jobs = bench.take(Dequeue { max_items: 3, ..worker_of("own", &Order::Priority) });
+    bench.enqueue(with(item("pool=db kind=own", "heavy"), |it| it.weight = Some(3)));
+    let mut workers = Workers::new(bench, [worker_of("own", &Order::Priority)]);
+    workers.bench.enqueue(item("pool=db kind=light", "light"));
+    assert_eq!(workers.increment(short_hold("pool=db")), None);
+    assert!(workers.increment(short_hold("pool=db")).is_some());
+    workers.bench.logged.pass(101);
+    workers.receive();
+    assert_eq!((workers.waiting_increments(), workers.starts.len()), (0, 0));
+    jobs[..2].iter().for_each(|job| workers.bench.ack(job));
+    assert!(workers.increment(short_hold("pool=db")).is_some(), "now the item waits only for a hold");
+    workers.bench.logged.pass(101);
+    workers.receive();
+    assert_eq!(workers.starts, ["heavy"]);
+    check_replay_and_restore(&mut workers.bench.logged, 3);
+}

@@ -1,12 +1,13 @@
 //! Workers that only poll get the capacity that is due to them, and keep little of it idle.
 
 use willow_core::{
+    Outcome,
     limiter::{Increment, Limit},
     queue::{Dequeue, Order},
 };
 use willow_model::bugs::{self, Bug};
 
-use super::contention::{Workers, add_share, add_share_of, limited_to, orders};
+use super::contention::{Workers, add_share, add_share_of, deliveries_of, limited_to, orders};
 use crate::support::{
     check_replay_and_restore, kv,
     queue::{Bench, config, data, dequeue, item, with},
@@ -109,6 +110,23 @@ fn a_worker_that_always_finds_other_work_gets_its_limited_item() {
                 .map(|polled| ended_until(polled, others, &Order::Priority, |bench| asks_while_busy(bench, &request)));
             assert!(ended[0] == 1 && ended[1] == 4 && ended[2] <= 12, "{request:?}, {others:?}: {ended:?}");
         }
+    }
+}
+
+#[test]
+fn a_worker_that_pauses_between_short_waits_or_prefetches_gets_its_item() {
+    for request in [request("polled", &Order::Priority, 50), Dequeue { is_prefetch: true, ..poll("polled") }] {
+        let asks = |bench: &mut Bench| match bench.apply(request.clone()) {
+            Ok(Outcome::Waiting(waiter)) => {
+                bench.logged.pass(51);
+                let at = bench.logged.resolved.iter().position(|(id, _)| *id == waiter).expect("it has timed out");
+                !deliveries_of(bench.logged.resolved.remove(at).1).is_empty()
+            }
+            reply => !deliveries_of(reply).is_empty(),
+        };
+        let ended = [Polled::Share, Polled::Heavy, Polled::TwoLimits]
+            .map(|it| ended_until(it, Others::Wait, &Order::Priority, asks));
+        assert!(ended[0] == 1 && ended[1] == 4 && ended[2] <= 12, "{request:?}: {ended:?}");
     }
 }
 

@@ -6,6 +6,8 @@
 //!  3. wait in all partitions                                the first answer wins, and the others are taken back
 //!  4. after 2 or 3, ask the anchor for other attempts       one read; if there are any, a write lets it choose the answer
 //! ```
+//! Before step 1, a [returning worker](super::returning_workers) asks who keeps capacity for it.
+//!
 //! The anchor records every request, and this record moves with its hash. So a retry is recognized, and looks for its items first.
 //! Attempts that overlap may still take items in different partitions. All but one give theirs back in step 4.
 
@@ -84,6 +86,9 @@ impl Router {
         partitions.swap(0, first);
         let repeats = Repeats { router: self, map, call, dequeue, began_ms: self.now_ms() };
         let mut search = Search { router: self, map, call, dequeue, repeats, partitions, skipped: None };
+        if self.state.returning_workers.lock().is_due(dequeue, self.now_ms()) {
+            Box::pin(search.prefer_reservation()).await?;
+        }
         match search.try_first(map.owner(anchor)).await? {
             Some(taken) => Ok(taken),
             None => Box::pin(search.try_others()).await,
@@ -116,6 +121,16 @@ impl Router {
 }
 
 impl Search<'_> {
+    /// Makes a partition the first choice if it awaits a poll.
+    async fn prefer_reservation(&mut self) -> Result<()> {
+        let found = self.probe(&FindWork { queue: id_of(&self.dequeue.queue), requests: Vec::new() }, false).await?;
+        let awaiting = found.into_iter().find(|(_, work)| work.awaits_poll);
+        if let Some(at) = awaiting.and_then(|(awaiting, _)| self.partitions.iter().position(|it| *it == awaiting)) {
+            self.partitions.swap(0, at);
+        }
+        Ok(())
+    }
+
     /// Tries the first choice, unless the request is a retry that has taken items before.
     async fn try_first(&mut self, anchor: MappedPartition) -> Result<Option<(Outcome, Receipt)>> {
         let (router, first) = (self.router, self.partitions[0]);

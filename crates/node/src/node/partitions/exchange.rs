@@ -16,6 +16,7 @@ use willow_core::{
 use willow_model::Id;
 
 use super::{
+    allocation::Loan,
     outages::PROBE_MS,
     router::{Result, Router, is_stale, unexpected, whole},
 };
@@ -29,7 +30,7 @@ pub(super) struct Order {
     /// The exchange also uses the next number.
     pub(super) fence: (u64, u64),
     /// Each with the id of its ceiling.
-    pub(super) loans: Vec<(GlobalBucket, Option<Id>, u64)>,
+    pub(super) loans: Vec<(GlobalBucket, Option<Id>, Loan)>,
     /// Upper bounds that the lender knows from reports. Ceilings are lowered to them.
     pub(super) bounds: Vec<(Id, u64)>,
     pub(super) read: GetLoans,
@@ -86,8 +87,11 @@ impl Agreement {
             self.relist_ms.get_or_insert_with(|| router.now_ms() + RELIST_MS);
         }
         if !loans.is_empty() || !self.is_fenced {
-            let loans = loans.into_iter().map(|(bucket, _, amount)| (bucket, amount)).collect();
-            let command = PartitionCommand::SetLoans(SetLoans { fence, generation: self.generation, loans });
+            let for_increments = loans.iter().filter(|(.., loan)| loan.is_for_increments);
+            let for_increments = for_increments.map(|(bucket, ..)| bucket.clone()).collect();
+            let loans = loans.into_iter().map(|(bucket, _, loan)| (bucket, loan.amount)).collect();
+            let command =
+                PartitionCommand::SetLoans(SetLoans { fence, generation: self.generation, loans, for_increments });
             self.is_fenced = false;
             self.order(router, self.partition.space, command.into()).await?;
             self.is_fenced = true;
@@ -118,7 +122,7 @@ impl Agreement {
         Ok(())
     }
 
-    fn adjust_ceilings(&mut self, loans: &[(GlobalBucket, Option<Id>, u64)], bounds: &[(Id, u64)]) {
+    fn adjust_ceilings(&mut self, loans: &[(GlobalBucket, Option<Id>, Loan)], bounds: &[(Id, u64)]) {
         let Some(ceilings) = &mut self.ceilings else { return };
         for &(id, bound) in bounds {
             if bound < ceilings.of(id) {
@@ -126,7 +130,7 @@ impl Agreement {
                 self.is_stored = false;
             }
         }
-        for &(_, id, amount) in loans {
+        for &(_, id, Loan { amount, .. }) in loans {
             if let Some(id) = id.filter(|id| amount > ceilings.of(*id)) {
                 Arc::make_mut(ceilings).amounts.insert(id, amount);
                 self.is_stored = false;

@@ -50,6 +50,8 @@ pub(super) struct Total {
     pub(super) frees_in_ms: Option<u64>,
     /// The partitions with a waiter that does not fit yet. The free capacity is reserved for them.
     pub(super) waiting: u32,
+    /// Those of them that increments pass, because they wait for running items.
+    waiting_for_items: u32,
 }
 
 impl Total {
@@ -59,12 +61,24 @@ impl Total {
         let reserves = |part: &&BucketUsage| {
             !part.has_no_waiter && part.need > limit.saturating_sub(used) && part.need <= limit.saturating_sub(withheld)
         };
+        let used_by_items = parts.iter().fold(0, |sum: u64, part| sum.saturating_add(part.used_by_items));
         Self {
             limit,
             used,
             need: parts.iter().map(|part| part.need).filter(|need| *need > 0).min().unwrap_or(0),
             frees_in_ms: parts.iter().filter_map(|part| part.frees_in_ms).min(),
             waiting: parts.iter().filter(reserves).count() as u32,
+            waiting_for_items: parts.iter().filter(reserves).filter(|it| it.waits_for_items(used_by_items)).count()
+                as u32,
+        }
+    }
+
+    /// As an item sees it, or else an increment.
+    const fn seen_by(self, for_item: bool) -> Self {
+        if for_item {
+            self
+        } else {
+            Self { waiting: self.waiting - self.waiting_for_items, waiting_for_items: 0, ..self }
         }
     }
 
@@ -157,7 +171,7 @@ impl Router {
     pub(super) async fn correct_denials(
         &self,
         map: &PartitionMap,
-        denied_by: &mut Vec<Blocking>,
+        (denied_by, for_item): (&mut Vec<Blocking>, bool),
         patience: Patience,
     ) -> Result<Vec<Blocking>> {
         let bucket_of = |it: &Blocking| global_bucket(map, it.rule, it.override_, it.bucket.as_ref());
@@ -165,6 +179,7 @@ impl Router {
         let mut totals = self.total_usage(map, buckets, patience).await?.into_iter();
         let lacks_only_loan = |blocking: &mut Blocking| {
             let Some(total) = bucket_of(blocking).and_then(|_| totals.next()) else { return false };
+            let total = total.seen_by(for_item);
             blocking.used = total.used;
             if blocking.requested <= total.free() {
                 blocking.waiting = blocking.waiting.max(total.waiting);
@@ -190,7 +205,7 @@ impl Router {
             };
             let refused_ms = self.now_ms();
             let patience = Patience::after(refused_ms - began_ms);
-            let unlent = Box::pin(self.correct_denials(map, &mut denied_by, patience)).await?;
+            let unlent = Box::pin(self.correct_denials(map, (&mut denied_by, false), patience)).await?;
             if denied_by.is_empty() {
                 if self.now_ms() + increment.wait_ms < began_ms + BORROW_MS {
                     // An election slows only the write, and a partition that is down only the read.
@@ -210,7 +225,7 @@ impl Router {
     }
 
     pub(super) async fn correct_explanation(&self, map: &PartitionMap, explanation: &mut Explanation) -> Result<()> {
-        self.correct_denials(map, &mut explanation.denied_by, Patience::Full).await?;
+        self.correct_denials(map, (&mut explanation.denied_by, false), Patience::Full).await?;
         explanation.allowed = explanation.denied_by.is_empty();
         let (mut buckets, mut shown) = (Vec::new(), Vec::new());
         for rule in &mut explanation.rules {
@@ -223,7 +238,7 @@ impl Router {
             }
         }
         for (limit, total) in shown.into_iter().zip(self.total_usage(map, buckets, Patience::Full).await?) {
-            let fits = limit.requested <= total.free();
+            let (total, fits) = (total.seen_by(false), limit.requested <= total.free());
             limit.waiting = limit.waiting.max(if fits { total.waiting } else { 0 });
             // A partition that still has the loan admits the request, although others wait.
             limit.allowed = limit.requested == 0 || fits && (limit.allowed || total.admits(limit.requested));

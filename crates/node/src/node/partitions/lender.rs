@@ -20,7 +20,7 @@ use willow_model::{
 };
 
 use super::{
-    allocation::{Borrower, allocate},
+    allocation::{Borrower, Loan, allocate},
     exchange::{Agreement, Order},
     router::{Result, Router, all, unexpected, whole},
 };
@@ -74,7 +74,7 @@ struct Account {
     /// For each bucket: the last report, raised by the loans since, and the last grant.
     buckets: BTreeMap<GlobalBucket, (BucketUsage, Grant)>,
     /// For its next exchange.
-    new_loans: Vec<(GlobalBucket, Option<Id>, u64)>,
+    new_loans: Vec<(GlobalBucket, Option<Id>, Loan)>,
 }
 
 /// The last time that a loan was raised.
@@ -84,6 +84,8 @@ struct Grant {
     at_ms: u64,
     /// Whether no report has shown yet that work has started under it.
     is_unused: bool,
+    /// The same as `at_ms` for a loan that only increments may use. That uses up no turn of the partition's items.
+    for_increments_ms: u64,
 }
 
 /// The result of an exchange.
@@ -211,12 +213,15 @@ impl Lender {
             self.accounts.iter().map(|account| account.as_borrower(bucket, terms?)).collect();
         let Some(borrowers) = borrowers else { return };
         for (account, loan) in self.accounts.iter_mut().zip(allocate(&borrowers)).filter(|(it, _)| it.is_current) {
-            let Some((usage, grant)) = account.buckets.get_mut(bucket).filter(|(it, _)| it.loan != loan) else {
+            let Some((usage, grant)) = account.buckets.get_mut(bucket).filter(|(it, _)| Loan::of(it) != loan) else {
                 continue;
             };
             // A grant counts from now on. A recall counts only when a report confirms it.
-            if loan > usage.loan {
-                (usage.loan, usage.need, *grant) = (loan, 0, Grant { at_ms: now_ms, is_unused: true });
+            if loan.is_for_increments {
+                (usage.loan, usage.increment_need, grant.for_increments_ms) = (loan.amount, 0, now_ms);
+            } else if loan.amount > usage.loan || usage.need > 0 && usage.used.saturating_add(usage.need) <= loan.amount
+            {
+                (usage.loan, usage.need, grant.at_ms, grant.is_unused) = (loan.amount, 0, now_ms, true);
             }
             account.new_loans.push((bucket.clone(), usage.id, loan));
         }
@@ -243,7 +248,13 @@ impl Account {
             let ceilings = self.agreement.ceilings.as_ref().filter(|_| !bugs::is_on(Bug::LoanWaitsForAllPartitions));
             let loan = ceilings.filter(|it| it.limits_defined == terms.limits_defined)?.of(terms.usage.id?);
             let usage = BucketUsage { limit: terms.usage.limit, loan, ..BucketUsage::default() };
-            return Some(Borrower { usage, turn_ms: 0, is_protected: true, is_available: !self.is_down });
+            return Some(Borrower {
+                usage,
+                turn_ms: 0,
+                increments_turn_ms: 0,
+                is_protected: true,
+                is_available: !self.is_down,
+            });
         };
         // Loans of several limits change hands one after the other, which takes longer.
         let held =
@@ -262,6 +273,7 @@ impl Account {
         (report.limits_defined == Some(terms.limits_defined)).then_some(Borrower {
             usage: BucketUsage { need: if self.is_down { 0 } else { usage.need }, ..usage },
             turn_ms: grant.at_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64,
+            increments_turn_ms: grant.for_increments_ms,
             is_protected: grant.at_ms > 0 && terms.now_ms < grant.at_ms + protected_ms,
             is_available: !self.is_down,
         })

@@ -156,7 +156,7 @@ impl Router {
             ReadReply::ExplainChannel(explanation) => {
                 for reason in &mut explanation.reasons {
                     if let Reason::Limited(denied_by) = reason {
-                        self.correct_denials(map, denied_by, Patience::Full).await?;
+                        self.correct_denials(map, (denied_by, true), Patience::Full).await?;
                     }
                 }
                 explanation.remove_empty_limits();

@@ -23,6 +23,7 @@ async fn with_heavy_item() -> (Cluster, Shop) {
     shop.run(global(Limit::At(4))).await;
     let mut heavy: Enqueue = enqueue([(0, 1)]);
     heavy.items[0].options.weight = Some(4);
+    heavy.items[0].key_values = key_values("pool=all tenant=t0 kind=heavy");
     shop.run(heavy).await;
     (cluster, shop)
 }
@@ -109,6 +110,98 @@ fn a_heavy_item_with_a_worker_does_not_starve() {
             join(join_all((0..6).map(light)), heavy).await.1
         });
     }
+}
+
+/// Whether the heavy item starts within this time, while the `others` go on.
+async fn heavy_starts(shop: &Shop, wait_ms: u64, others: impl Future) -> bool {
+    let heavy = async {
+        sleep_ms(500).await;
+        !deliveries(shop.run(only(r#"kind = "heavy""#, wait_ms)).await).is_empty()
+    };
+    join(others, heavy).await.1
+}
+
+#[test]
+fn running_items_get_their_holds_while_a_heavy_item_waits_for_them() {
+    // The running items and their holds are in the partition of the heavy item, or in the other one.
+    for (items, holds, wait_ms) in [(0, 0, 9_000), (1, 1, 9_000), (1, 0, 9_000), (0, 1, 0), (1, 1, 0)] {
+        catches(&[], || async {
+            let (_cluster, shop) = &with_heavy_item().await;
+            let mut light = enqueue((1..100).map(|number| (items, 10 * number + 1)));
+            light
+                .items
+                .iter_mut()
+                .for_each(|it| it.key_values = key_values(&format!("pool=all tenant=t{items} kind=light")));
+            shop.run(light).await;
+            let until_ms = now_ms() + 8_000;
+            let worker = |number: u64| async move {
+                while now_ms() < until_ms {
+                    for delivery in deliveries(shop.run(only(r#"kind = "light""#, 500)).await) {
+                        sleep_ms(700 + 7 * number).await;
+                        let held = loop {
+                            match shop.try_run(hold(holds, wait_ms)).await {
+                                Err(_) if now_ms() < until_ms => sleep_ms(100).await,
+                                held => break held,
+                            }
+                        };
+                        sleep_ms(50).await;
+                        if let Ok(held) = held {
+                            shop.run(release_hold(&held)).await;
+                        }
+                        shop.run(ack(&delivery)).await;
+                    }
+                }
+            };
+            heavy_starts(shop, 5_500, join_all((0..3).map(worker))).await
+        });
+    }
+}
+
+#[test]
+fn holds_do_not_starve_a_heavy_item() {
+    for (tenant, wait_ms) in [(0, 0), (0, 1_000), (1, 0), (1, 1_000)] {
+        catches(&[], || async {
+            let (_cluster, shop) = &with_heavy_item().await;
+            let until_ms = now_ms() + 5_000;
+            let holder = |number: u64| async move {
+                while now_ms() < until_ms {
+                    let held = shop.try_run(hold(tenant, wait_ms)).await;
+                    sleep_ms(100 + 17 * number).await;
+                    if let Ok(held) = held {
+                        shop.run(release_hold(&held)).await;
+                    }
+                }
+            };
+            heavy_starts(shop, 3_500, join_all((0..3).map(holder))).await
+        });
+    }
+}
+
+#[test]
+fn a_busy_worker_finds_the_partition_that_keeps_capacity_for_it() {
+    catches(&[], || async {
+        let (_cluster, shop) = &partitioned(1, 8).await;
+        shop.run(limiter::CreateRule { key_values: key_values("tenant=t0"), ..global(Limit::At(2)) }).await;
+        let mut items = enqueue((0..400).map(|number| (number % 40, 10 * number + 1)));
+        (items.items[0].options.weight, items.items[0].options.priority) = (Some(2), Some(1));
+        items.items[0].key_values = key_values("tenant=t0 kind=heavy");
+        let holds = || Increment { hold_ttl_ms: Some(1_500), ..hold(0, 0) };
+        shop.run(holds()).await;
+        shop.run(items).await;
+        let (mut refused, mut was_reserved) = (0, false);
+        for _ in 0..200 {
+            let taken = deliveries(shop.run(Dequeue { max_items: 1, ..dequeue(0) }).await);
+            if taken[0].key_values.get("kind").is_some() {
+                return was_reserved && refused <= 3;
+            }
+            shop.run(ack(&taken[0])).await;
+            sleep_ms(500).await;
+            let is_refused = shop.try_run(holds()).await.is_err();
+            (refused, was_reserved) = (if is_refused { refused + 1 } else { 0 }, is_refused);
+            sleep_ms(550).await;
+        }
+        false
+    });
 }
 
 /// Tenant 0 is alone on a node, which is the lender's if `with_lender`. It holds 2 of a limit of 6, and has made 1 of 40 checks.
