@@ -70,12 +70,35 @@ fn reserve_for_denied(
         if cx.work.is_spent() || buckets.len() > most_buckets {
             return;
         }
-        if (is_first || !is_sorted && channel.passed_by.is_some()) && !has_waiting_worker(queues, channel.slot, cx) {
-            let first = is_sorted.then(|| first_wanted(queues, picker, &bucket, None, cx)).flatten();
-            let slot = first.filter(|first| !has_waiting_worker(queues, *first, cx)).unwrap_or(channel.slot);
+        if (is_first || !is_sorted && channel.passed_by.is_some())
+            && !has_waiting_worker(queues, channel.slot, cx)
+            && let Some(slot) = next_to_lose(queues, (channel.slot, &bucket), picker, limiter, cx)
+        {
             lose_turn(queues, (slot, &bucket), is_first && channel.is_passed_by_lighter(), picker, limiter, cx);
         }
     }
+}
+
+/// The `denied` channel, or the first one in a sorted order. Those that another limit blocks move to its list, so that they neither
+/// reserve nor hide the others.
+fn next_to_lose(
+    queues: &mut Queues,
+    (denied, bucket): (Slot<Channel>, &WholeBucket),
+    picker: &mut Picker<'_>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Option<Slot<Channel>> {
+    let mut denied = Some(denied);
+    while !cx.work.is_spent() {
+        let first = picker.is_sorted().then(|| first_wanted(queues, picker, bucket, None, cx)).flatten();
+        let slot = first.filter(|first| !has_waiting_worker(queues, *first, cx)).or(denied)?;
+        if !move_if_blocked_beside(queues, slot, std::slice::from_ref(bucket), limiter, cx) {
+            return Some(slot);
+        }
+        denied.take_if(|denied| *denied == slot);
+        note_polled(queues, slot, cx);
+    }
+    None
 }
 
 /// A poll has missed the capacity for a channel. It reserves after ten times, or at once, unless a waiting worker has a more urgent item.
@@ -95,9 +118,7 @@ fn lose_turn(
         return;
     }
     let may_reserve = is_at_once && claim_of(queues, slot).is_none() && queues.waiting_claims.has_room_in_turn();
-    if note_lost_turn(queues, slot, part)
-        || may_reserve && !move_if_blocked_beside(queues, slot, std::slice::from_ref(bucket), limiter, cx)
-    {
+    if note_lost_turn(queues, slot, part) || may_reserve {
         join_wait_queue(queues, slot, part, limiter, cx);
     }
     note_polled(queues, slot, cx);

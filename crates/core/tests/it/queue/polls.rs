@@ -131,6 +131,32 @@ fn a_worker_that_pauses_between_short_waits_or_prefetches_gets_its_item() {
 }
 
 #[test]
+fn polled_items_that_another_limit_blocks_neither_reserve_nor_hide_others() {
+    let mut bench = limited_to(3);
+    bench.rule("customers", "customer=*", 3);
+    let full = Increment { key_values: kv("customer=full"), hold_ttl_ms: Some(3_600_000), ..hold(3) };
+    bench.apply(full).expect("it has capacity");
+    add_light(&mut bench, 3);
+    let mut running = bench.take(Dequeue { max_items: 3, ..poll("light") });
+    let heavy = |keys: &str, data| with(item(&format!("pool=db kind=polled {keys}"), data), |it| it.weight = Some(3));
+    bench.try_enqueue((0..100).map(|number| heavy(&format!("customer=full n={number}"), "blocked")).collect());
+    bench.enqueue(heavy("customer=other", "healthy"));
+    add_light(&mut bench, 400);
+    let mut started_in = None;
+    for round in 0..300 {
+        if let [healthy] = &bench.take(poll("polled"))[..] {
+            started_in = Some(round);
+            bench.ack(healthy);
+        }
+        running.pop().iter().for_each(|done| bench.ack(done));
+        running.extend(bench.take(Dequeue { max_items: 3, ..poll("light") }));
+        bench.logged.pass(100);
+    }
+    assert!(started_in.is_some_and(|round| round < 30), "{started_in:?}");
+    assert_eq!(running.len(), 3, "nothing is reserved");
+}
+
+#[test]
 fn a_busy_pool_reserves_nothing_against_itself() {
     let mut bench = limited_to(1);
     bench.try_enqueue(vec![item("pool=db kind=polled n=1", "polled"); 2]);
