@@ -88,7 +88,7 @@ fn next_to_lose(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Option<Slot<Channel>> {
-    let mut denied = Some(denied);
+    let mut denied = rank_of(queues, denied).map(|_| denied);
     while !cx.work.is_spent() {
         let first = picker.is_sorted().then(|| first_wanted(queues, picker, bucket, None, cx)).flatten();
         let slot = first.filter(|first| !has_waiting_worker(queues, *first, cx)).or(denied)?;
