@@ -266,6 +266,11 @@ impl Limiter {
         self.borrower.only().is_some_and(|borrower| self.rule_set.pattern(limit).get_encoded(&borrower.key).is_none())
     }
 
+    /// Whether a bucket that the queue watches belongs to a global limit.
+    pub(crate) fn is_borrowed(&self, bucket: BucketId) -> bool {
+        self.known_bucket(bucket).is_some_and(|slot| self.is_global(self.buckets.get(slot).limit))
+    }
+
     pub(in crate::limiter) fn global_bucket(&self, limit: LimitRef, values: &[u8]) -> GlobalBucket {
         let limit = match limit {
             LimitRef::Rule(slot) => self.rule_set.rule(slot).id,

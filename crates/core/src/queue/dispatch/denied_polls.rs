@@ -72,7 +72,7 @@ fn reserve_for_denied(
         }
         if (is_first || !is_sorted && channel.passed_by.is_some())
             && !has_waiting_worker(queues, channel.slot, cx)
-            && let Some(slot) = next_to_lose(queues, (channel.slot, &bucket), picker, limiter, cx)
+            && let Some(slot) = first_passed(queues, (channel, &bucket), picker, limiter, cx)
         {
             lose_turn(queues, (slot, &bucket), is_first && channel.is_passed_by_lighter(), picker, limiter, cx);
         }
@@ -81,18 +81,20 @@ fn reserve_for_denied(
 
 /// The `denied` channel, or the first one in a sorted order. Those that another limit blocks move to its list, so that they neither
 /// reserve nor hide the others.
-fn next_to_lose(
+fn first_passed(
     queues: &mut Queues,
-    (denied, bucket): (Slot<Channel>, &WholeBucket),
+    (denied, bucket): (DeniedChannel, &WholeBucket),
     picker: &mut Picker<'_>,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Option<Slot<Channel>> {
-    let mut denied = rank_of(queues, denied).map(|_| denied);
+    // Its partition may have no loan for any limit yet. If it moved now, it would not ask for them in the order of its limits.
+    let awaits_loan = denied.passed_by.is_none() && limiter.is_borrowed(bucket.id);
+    let mut denied = rank_of(queues, denied.slot).map(|_| denied.slot);
     while !cx.work.is_spent() {
         let first = picker.is_sorted().then(|| first_wanted(queues, picker, bucket, None, cx)).flatten();
         let slot = first.filter(|first| !has_waiting_worker(queues, *first, cx)).or(denied)?;
-        if !move_if_blocked_beside(queues, slot, std::slice::from_ref(bucket), limiter, cx) {
+        if awaits_loan || !move_if_blocked_beside(queues, slot, std::slice::from_ref(bucket), limiter, cx) {
             return Some(slot);
         }
         denied.take_if(|denied| *denied == slot);
