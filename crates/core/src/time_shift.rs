@@ -66,17 +66,23 @@ pub(crate) trait Shift {
 
 /// A field whose type does not say whether it is a time.
 pub(crate) trait Number {
-    fn convert(&mut self, convert: impl FnOnce(u64) -> u64);
+    fn convert(&mut self, convert: impl Fn(u64) -> u64);
+}
+
+impl Number for Vec<u64> {
+    fn convert(&mut self, convert: impl Fn(u64) -> u64) {
+        self.iter_mut().for_each(|number| *number = convert(*number));
+    }
 }
 
 impl Number for u64 {
-    fn convert(&mut self, convert: impl FnOnce(Self) -> Self) {
+    fn convert(&mut self, convert: impl Fn(Self) -> Self) {
         *self = convert(*self);
     }
 }
 
 impl Number for Option<u64> {
-    fn convert(&mut self, convert: impl FnOnce(u64) -> u64) {
+    fn convert(&mut self, convert: impl Fn(u64) -> u64) {
         *self = self.map(convert);
     }
 }

@@ -258,6 +258,8 @@ pub enum Bug {
     OldestWorkerTakesCapacity,
     /// Queue: reserved capacity goes to others if the worker of the item only polls.
     NothingKeptForPolls,
+    /// Partitions: a waiter loses the loan of one global limit whenever it waits for that of another.
+    LoansNeverMeet,
 }
 
 impl Bug {

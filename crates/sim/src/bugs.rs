@@ -146,6 +146,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::HandlerSkipsRouting
         | Bug::OldestWorkerTakesCapacity
         | Bug::NothingKeptForPolls
+        | Bug::LoansNeverMeet
         | Bug::LearnerPromotedEarly => &[],
     }
 }

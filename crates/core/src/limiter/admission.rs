@@ -5,9 +5,11 @@ pub(super) mod claim;
 pub(super) mod denial;
 pub(super) mod fairness;
 pub(super) mod flow;
+pub(super) mod loan_reports;
 pub(super) mod loans;
 pub(super) mod preemption;
 pub(super) mod shares;
+pub(super) mod starving;
 pub(super) mod wait;
 pub(super) mod waiting_items;
 pub(super) mod watch;
@@ -170,7 +172,7 @@ impl Limiter {
         if !applied.is_in_force || !terms.denies() || applied.requested == 0 {
             return true;
         }
-        let taken = self.used(applied) + self.withheld_from(applied.limit, &target.key_values);
+        let taken = self.used(applied) + self.withheld_from(applied.limit, &target.key_values, age);
         applied.allowance > 0
             && terms.fits(taken + self.reserved_under(target, applied, age).amount, applied.requested)
             && !self.is_behind(target, applied, age)

@@ -33,8 +33,9 @@ mod transfer;
 pub(crate) use crate::types::{costs::Demand, limit::split_declared_limit};
 pub(crate) use admission::claim::Claim;
 pub(crate) use admission::claim::Denied;
-pub(crate) use admission::loans::BlockedWork;
-pub use admission::loans::{BucketUsage, GetLoans, GlobalBucket, LoanReport, SetLoans};
+pub(crate) use admission::loan_reports::BlockedWork;
+pub use admission::loan_reports::{BucketUsage, GetLoans, LoanReport, Starving};
+pub use admission::loans::{GlobalBucket, LoanTerms, OnlyFor, SetLoans};
 pub(crate) use admission::preemption::NextItem;
 pub(crate) use admission::{
     watch::{OvertakenWatch, PassedWatch},

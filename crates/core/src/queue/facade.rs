@@ -417,8 +417,8 @@ impl Queues {
         transfer::may_deliver(&self.queues, &self.queue_states, queue)
     }
 
-    pub(crate) fn awaits_poll(&self, queue: Id, limiter: &Limiter) -> bool {
-        self.queues.slot(&queue).is_some_and(|queue| super::dispatch::polls::awaits_poll(self, queue, limiter))
+    pub(crate) fn awaits_poll(&self, queue: Id, poll: &super::Dequeue, limiter: &Limiter) -> bool {
+        self.queues.slot(&queue).is_some_and(|queue| super::dispatch::polls::awaits_poll(self, (queue, poll), limiter))
     }
 
     pub(crate) fn check_row(&self, kind: QueueRows, row: u64, key: &Key) -> Result<(), PartitionError> {

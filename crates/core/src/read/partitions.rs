@@ -304,6 +304,9 @@ pub struct FindWork {
     pub queue: Id,
     /// The ids under which an earlier attempt may have been recorded.
     pub requests: Vec<RequestId>,
+    /// The request that [`FoundWork::awaits_poll`] is about.
+    #[serde(rename = "+23 poll")]
+    pub poll: Option<Box<queue::Dequeue>>,
 }
 
 declare_read! {
@@ -357,7 +360,10 @@ impl Answer for FindWork {
                 .collect(),
             is_waiting: self.requests.iter().any(|id| is_waiting(id) == Some(true)),
             may_deliver: space.queues.may_deliver(self.queue).ok_or(queue::Error::NoSuchQueue)?,
-            awaits_poll: space.queues.awaits_poll(self.queue, &space.limiter),
+            awaits_poll: self
+                .poll
+                .as_ref()
+                .is_some_and(|poll| space.queues.awaits_poll(self.queue, poll, &space.limiter)),
             has_global_limits: space.limiter.may_have_rule_without(&space.as_partition()?.key),
             short: space.limiter.short_buckets(None, lookup.now_ms).0,
             has_spare_loan: lookup.version.has(Feature::LoanCeilings) && space.limiter.has_spare_loan(lookup.now_ms),

@@ -207,7 +207,7 @@ fn reads_of_partitions() -> Vec<Read> {
         routed(GetSpace.into()),
         GetPartition.into(),
         Locate::default().into(),
-        FindWork { queue: id_of(&named("q")), requests: vec![] }.into(),
+        FindWork { queue: id_of(&named("q")), requests: vec![], poll: None }.into(),
         GetSharedCursor([0; 16]).into(),
         GetLoad.into(),
         GetLoans::default().into(),

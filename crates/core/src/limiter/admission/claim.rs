@@ -58,6 +58,9 @@ impl Limiter {
         waiter: Option<WaiterId>,
         cx: &mut Context,
     ) -> Result<Box<[Id]>, Denied> {
+        if let Some(slot) = waiter.and_then(|claim| self.still_starving(claim, demand, cx.now_ms)) {
+            return Err(self.denial_of_waiting(slot));
+        }
         let has_capacity = waiter.is_some_and(|claim| self.has_kept_capacity(claim, demand, cx.now_ms));
         let waiter = waiter.and_then(|waiter| Some((waiter, self.leave_lines_to_claim(waiter)?)));
         let target = self.target_for(key_values, demand, cx.now_ms);
@@ -172,8 +175,7 @@ impl Limiter {
     /// Puts a claim into the wait queues of all its limits, at the position of a new id. No call waits for it, and it has no deadline. It may be ready at
     /// once: see [`Limiter::take_ready_claims`].
     pub(crate) fn wait_to_claim(&mut self, id: WaiterId, key_values: &KeyValues, demand: &Demand, cx: &mut Context) {
-        let (key_values, Demand { weight: amount, costs }) = (key_values.clone(), demand.clone());
-        let slot = self.waiters.insert(Waiter { id, key_values, amount, kind: WaiterKind::Claim, lines: None, costs });
+        let slot = self.waiters.insert(Waiter::new(id, key_values.clone(), demand.clone(), WaiterKind::Claim));
         self.waiters_by_age.insert(id, slot);
         self.join_lines(slot, cx);
     }

@@ -34,6 +34,12 @@ pub(in crate::limiter) struct Reserved {
     pub(in crate::limiter) waiters: usize,
 }
 
+impl Reserved {
+    fn add(&mut self, amount: u64) {
+        (self.amount, self.waiters) = (self.amount + u128::from(amount), self.waiters + 1);
+    }
+}
+
 /// What decides which reservations a request has to respect.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::limiter) struct Requester {
@@ -42,12 +48,14 @@ pub(in crate::limiter) struct Requester {
     pub(in crate::limiter) increment: Option<u64>,
     /// Its share, if it is entitled.
     pub(in crate::limiter) share: Option<LimitRef>,
+    /// See [`crate::limiter::LoanTerms::protected`].
+    pub(in crate::limiter) protected: Option<u64>,
 }
 
 impl Requester {
     /// An item that passes no reservation of an older waiter.
     pub(in crate::limiter) const fn item(age: WaiterId) -> Self {
-        Self { age, increment: None, share: None }
+        Self { age, increment: None, share: None, protected: None }
     }
 }
 
@@ -60,7 +68,10 @@ impl Limiter {
             !line.blocked_elsewhere.is_empty() && self.is_entitled(target, applied.limit, applied.requested, age);
         let share = is_entitled.then(|| self.share_of(target, applied.limit)).flatten().map(|share| share.limit);
         let increment = (!is_of_items(&target.key_values)).then_some(applied.requested);
-        self.reserved_against((line, bucket.limit), Requester { age, increment, share })
+        self.reserved_against(
+            (line, bucket.limit),
+            Requester { age, increment, share, protected: self.protected_in(bucket) },
+        )
     }
 
     /// The first in the wait queue of a bucket that an item, or else an increment, must not pass.
@@ -81,7 +92,7 @@ impl Limiter {
 
     /// Whether a waiter is a claim that would not get the capacity of this bucket even without increments: items in flight use it, or it
     /// goes to older waiters, which may wait for such an item under other limits.
-    fn may_wait_for_items(&self, slot: Slot<Waiter>, bucket: &Bucket) -> bool {
+    pub(super) fn may_wait_for_items(&self, slot: Slot<Waiter>, bucket: &Bucket) -> bool {
         let (terms, amount) = (self.rule_set.terms(bucket.limit), self.wanted(slot, bucket.limit));
         let Waiter { id, key_values, .. } = self.waiter(slot);
         let Some(line) = bucket.line.as_deref() else { return false };
@@ -95,19 +106,22 @@ impl Limiter {
                 || self.is_lent_to_increments(bucket.limit, &bucket.values))
     }
 
-    /// The same for the bucket that blocks it. Under a global limit, a partition hears of items only if increments wait there.
-    fn is_blocked_by_items(&self, id: WaiterId) -> bool {
+    /// The same for the bucket that blocks it. Under a global limit, only the lender can rule that out.
+    fn is_blocked_by_items(&self, id: WaiterId, protected: Option<u64>) -> bool {
         let Some(slot) = self.waiters.slot(&id) else { return false };
-        let Waiter { key_values, lines: Some(lines), .. } = self.waiter(slot) else { return false };
-        let mut values = Vec::new();
-        values_of(self.rule_set.pattern(lines.blocked_by), &pairs(key_values), &mut values);
-        let bucket = self.buckets.find(lines.blocked_by, &values);
-        let Some(bucket) = bucket.map(|bucket| self.buckets.get(bucket)) else { return false };
+        let Some(bucket) = self.blocking_bucket(self.waiter(slot)) else { return false };
         let is_unknown = !self.has_plain_wait_queues
-            && is_of_items(key_values)
+            && is_of_items(&self.waiter(slot).key_values)
             && self.is_global(bucket.limit)
             && self.rule_set.terms(bucket.limit).limit.per_ms().is_none();
-        is_unknown || self.may_wait_for_items(slot, bucket)
+        let is_protected = protected.is_some() && protected == self.waiter(slot).starves_since_ms;
+        !is_protected && (is_unknown || self.may_wait_for_items(slot, bucket))
+    }
+
+    pub(super) fn blocking_bucket(&self, waiter: &Waiter) -> Option<&Bucket> {
+        let (limit, mut values) = (waiter.lines.as_ref()?.blocked_by, Vec::new());
+        values_of(self.rule_set.pattern(limit), &pairs(&waiter.key_values), &mut values);
+        Some(self.buckets.get(self.buckets.find(limit, &values)?))
     }
 
     /// What counts in a bucket now.
@@ -141,19 +155,30 @@ impl Limiter {
             .map_or(0, |line| self.reserved_against((line, bucket.limit), Requester::item(age)).amount)
     }
 
+    /// The same for an increment of this age and amount that has no share.
+    pub(super) fn reserved_against_increment(
+        &self,
+        bucket: &Bucket,
+        (age, amount): (WaiterId, u64),
+        protected: Option<u64>,
+    ) -> u128 {
+        let request = Requester { age, increment: Some(amount), share: None, protected };
+        bucket.line.as_deref().map_or(0, |line| self.reserved_against((line, bucket.limit), request).amount)
+    }
+
     /// The same for any request.
     ///
     /// An entitled one respects only the reservations of its own share, and none that is younger than a waiter that it passes. That waiter
     /// may have a reservation under another limit, and then each of the three would wait for the next.
     ///
-    /// An increment passes claims as it does in [`Limiter::first_in_line`]. Under a short window, it gets just enough to go on. A claim that
-    /// had to wait for the window would lose its other positions, and might then wait for items again, and so on for ever.
+    /// An increment passes claims as it does in [`Limiter::first_in_line`]. Under a window that is short, or on which the claim
+    /// [insists](super::starving), it gets just enough to go on, because a claim that waits for a window loses its other positions.
     pub(in crate::limiter) fn reserved_against(
         &self,
         (line, limit): (&Line, LimitRef),
         request: Requester,
     ) -> Reserved {
-        let Requester { age, increment, share } = request;
+        let Requester { age, increment, share, protected } = request;
         let overtook = line.row.and_then(|row| self.lines.get(row)).map_or(&[][..], |row| &row.overtook);
         let (amount, waiters) = line.kept.kept_from(age);
         let mut reserved = Reserved { amount, waiters };
@@ -164,12 +189,14 @@ impl Limiter {
         if overtook.len() < limits::OVERTAKING_MAX {
             return reserved;
         }
-        let (mut passed, share) = (Reserved::default(), share.filter(|_| !self.has_plain_wait_queues));
+        let (terms, share) = (self.rule_set.terms(limit), share.filter(|_| !self.has_plain_wait_queues));
+        let is_short = terms.limit.per_ms().is_some_and(|window_ms| window_ms <= SHORT_WINDOW_MS);
+        let (mut has_passed, mut in_part) = (false, Reserved::default());
         let first = share.and_then(|_| line.blocked_here.keys().next()).map_or(age, |first| age.min(*first));
         // A waiter that is older than the first of them was overtaken by all of them.
         for (at, (id, amount)) in line.blocked_elsewhere.range(..first.min(overtook[0])).enumerate() {
             if at == RESERVED_FOR_MAX {
-                if share.is_some() || passed.waiters > 0 {
+                if share.is_some() || has_passed {
                     break;
                 }
                 reserved.amount = u64::MAX.into();
@@ -178,16 +205,18 @@ impl Limiter {
             if share.is_some_and(|share| !self.belongs_to(*id, share)) {
                 continue;
             }
-            let sum = if increment.is_some() && self.is_blocked_by_items(*id) { &mut passed } else { &mut reserved };
-            sum.amount += u128::from(*amount);
-            sum.waiters += 1;
+            if increment.is_none() || !self.is_blocked_by_items(*id, protected) {
+                reserved.add(*amount);
+                continue;
+            }
+            has_passed = true;
+            if is_short || self.insists_on(*id, limit) {
+                in_part.add(*amount);
+            }
         }
-        if let Some(amount) = increment
-            && let terms = self.rule_set.terms(limit)
-            && terms.limit.per_ms().is_some_and(|window_ms| window_ms <= SHORT_WINDOW_MS)
-        {
-            reserved.amount += passed.amount.min(terms.headroom(reserved.amount + u128::from(amount)).into());
-            reserved.waiters += passed.waiters;
+        if let Some(amount) = increment {
+            reserved.amount += in_part.amount.min(terms.headroom(reserved.amount + u128::from(amount)).into());
+            reserved.waiters += in_part.waiters;
         }
         reserved
     }

@@ -20,6 +20,7 @@
 //!
 //! **No capacity stays idle for a slower limit**, such as a monthly quota. Of several limits that block it, a waiter waits for the one with
 //! the longest window, and meanwhile stands in no wait queue with a shorter one, or none. The proof then holds for one length after the other.
+//! Where it does not, [`super::starving`] steps in.
 //!
 //! A waiter that wants more than a limit allows at all would block the wait queue for ever. So it stands aside
 //! ([`Line::can_never_fit`](crate::limiter::state::bucket::Line)), and is tried again when the limit changes.
@@ -60,7 +61,7 @@ impl Limiter {
         let Increment { key_values, amount, hold_ttl_ms, wait_ms: _, owner, within, costs } = command;
         cx.links.add(id, &within);
         let kind = WaiterKind::Increment { hold_ttl_ms, entropy: cx.entropy, deadline_ms, owner, within };
-        let slot = self.waiters.insert(Waiter { id, key_values, amount, kind, lines: None, costs });
+        let slot = self.waiters.insert(Waiter::new(id, key_values, Demand { weight: amount, costs }, kind));
         self.waiters_by_age.insert(id, slot);
         cx.timers.set(deadline_ms, Timer::IncrementWait(slot.tag()));
         self.join_lines(slot, cx);
@@ -155,6 +156,7 @@ impl Limiter {
 
     fn enter_lines(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit, cx: &mut Context) {
         let id = self.waiter(slot).id;
+        let keeps_all = self.insists_on(id, blocked_by.limit);
         let can_ever_fit = self.rule_set.terms(blocked_by.limit).could_fit(blocked_by.requested);
         let bucket = self.bucket_or_create(blocked_by, target);
         let (mut also_needs, mut share) = (Vec::new(), None);
@@ -165,10 +167,11 @@ impl Limiter {
                 // No request waits for a limit that denies nothing.
                 let can_deny =
                     applied.is_in_force && applied.requested > 0 && self.rule_set.terms(applied.limit).denies();
-                if can_deny && !self.is_slower(blocked_by.limit, applied.limit) {
+                if can_deny && (keeps_all || !self.is_slower(blocked_by.limit, applied.limit)) {
                     let bucket = self.bucket_or_create(*applied, target);
                     self.line(bucket).blocked_elsewhere.insert(id, applied.requested);
                     also_needs.push(applied.limit);
+                    self.reserve_if_starving(slot, bucket);
                 }
             }
             if let Some(applied) = self.share_of(target, blocked_by.limit) {
@@ -283,6 +286,7 @@ impl Limiter {
             cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
             match self.where_to_wait(&target, id) {
                 Some(blocked_by) => {
+                    self.note_unused_turn((slot, &target), bucket, cx);
                     self.leave_lines(slot);
                     self.enter_lines(slot, &target, blocked_by, cx);
                 }
@@ -308,7 +312,12 @@ impl Limiter {
         let (waiter, amount, terms) =
             (self.waiter(slot), self.wanted(slot, bucket.limit), self.rule_set.terms(bucket.limit));
         let share = entitled.and_then(|_| waiter.lines.as_ref()?.share);
-        let request = Requester { age, increment: (!is_of_items(&waiter.key_values)).then_some(amount), share };
+        let request = Requester {
+            age,
+            increment: (!is_of_items(&waiter.key_values)).then_some(amount),
+            share,
+            protected: self.protected_in(bucket),
+        };
         let taken = self.unavailable_in(bucket, request.increment.is_none(), now_ms)
             + self.reserved_against((line, bucket.limit), request).amount;
         (!terms.denies() || terms.fits(taken, amount) || !terms.could_fit(amount)).then_some((age, slot))

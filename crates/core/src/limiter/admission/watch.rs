@@ -38,11 +38,11 @@ pub(in crate::limiter) enum WatchEvent {
     MayHaveCapacity(BucketId),
     /// The bucket is that of a share, whose guarantee may cover some of the weights that it is watched for.
     MayBeOwed(BucketId),
-    /// The queue must try its items of this weight again, because the bucket is gone or its limit has changed.
+    /// The queue must try its items of this weight again, mostly because the bucket is gone or its limit has changed.
     Gone(BucketId, u64),
 }
 
-/// An increment or a check has counted in a bucket that the queue watches.
+/// An increment, a check or another partition has counted in a bucket that the queue watches.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OvertakenWatch {
     pub(crate) bucket: BucketId,
@@ -303,8 +303,23 @@ impl Limiter {
 
     /// The limit of a bucket has changed. Tells the queue to try its heavy items again, because they may exceed it now, or no longer.
     pub(in crate::limiter) fn retry_heavy_watches(&mut self, id: BucketId, cx: &mut Context) {
-        let Some(known) = self.known_buckets.get(&id).filter(|_| cx.has(Feature::HeavyItems)) else { return };
-        for weight in known.weights.range(2..).rev().take(RETRIED_WEIGHTS_MAX) {
+        if cx.has(Feature::HeavyItems) {
+            self.retry_watches(id, 2, cx);
+        }
+    }
+
+    /// Other partitions have got the capacity of a bucket, in unknown amounts. The next polls try its items, so that they can reserve.
+    /// If the entry has no time, the lender says so again with a later loan.
+    pub(super) fn note_passed_elsewhere(&mut self, bucket: BucketId, cx: &mut Context) {
+        if !cx.work.is_spent() {
+            self.retry_watches(bucket, 1, cx);
+            self.overtaken_watches.push(OvertakenWatch { bucket, amount: u64::MAX });
+        }
+    }
+
+    fn retry_watches(&mut self, id: BucketId, lightest: u64, cx: &mut Context) {
+        let Some(known) = self.known_buckets.get(&id) else { return };
+        for weight in known.weights.range(lightest..).rev().take(RETRIED_WEIGHTS_MAX) {
             cx.work.spend(COST_OF_WATCH);
             self.watch_events.push(WatchEvent::Gone(id, *weight));
         }

@@ -254,8 +254,9 @@ impl Limiter {
             let oldest_ms = self.starts.by_key(&bucket.key.id).and_then(|row| row.starts.next_end_ms(window, now_ms));
             let window_ms =
                 oldest_ms.or_else(|| (added > 0).then(|| window.end_ms(now_ms))).map_or(0, |at_ms| at_ms - now_ms);
-            let headroom =
-                terms.headroom(self.used(applied) + self.withheld_from(applied.limit, key_values) + u128::from(added));
+            let headroom = terms.headroom(
+                self.used(applied) + self.withheld_from(applied.limit, key_values, NEWCOMER) + u128::from(added),
+            );
             let open_ms = self.ms_until_open_after(applied.limit, key_values, added, now_ms);
             Some(CheckedLimit {
                 rule: (rule.id, rule.name.clone()),

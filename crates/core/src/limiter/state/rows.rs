@@ -342,9 +342,34 @@ pub(crate) struct Waiter {
     pub(in crate::limiter) lines: Option<WaiterLines>,
     #[serde(rename = "+14 costs")]
     pub(in crate::limiter) costs: Costs,
+    /// How often it has had the loan of a global limit, but was blocked by another limit.
+    #[serde(rename = "+23 loans")]
+    pub(in crate::limiter) loans: u32,
+    /// See [`crate::limiter::Starving`].
+    #[serde(rename = "+23 starves_since_ms")]
+    pub(in crate::limiter) starves_since_ms: Option<u64>,
+    /// The length of a window, for each time that it had capacity while another limit blocked the waiter.
+    #[serde(rename = "+23 unused_windows_ms")]
+    pub(in crate::limiter) unused_windows_ms: Vec<u64>,
 }
 
 impl Waiter {
+    /// One that is in no wait queue yet.
+    pub(in crate::limiter) fn new(id: WaiterId, key_values: KeyValues, demand: Demand, kind: WaiterKind) -> Self {
+        let Demand { weight: amount, costs } = demand;
+        Self {
+            id,
+            key_values,
+            amount,
+            kind,
+            lines: None,
+            costs,
+            loans: 0,
+            starves_since_ms: None,
+            unused_windows_ms: Vec::new(),
+        }
+    }
+
     pub(in crate::limiter) fn demand(&self) -> Demand {
         Demand::new(self.amount, &self.costs)
     }

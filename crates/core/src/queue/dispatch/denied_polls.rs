@@ -11,7 +11,10 @@ use super::{
 use crate::{
     Context,
     limiter::{Limiter, WholeBucket},
-    queue::{Queues, state::rows::Channel},
+    queue::{
+        Queues,
+        state::rows::{BlockedBy, Channel},
+    },
     table::Slot,
 };
 
@@ -119,7 +122,13 @@ fn lose_turn(
     if picker.dequeue.is_ranked() && first_ranked(queues, (picker.queue, bucket), None, rank, cx).is_some() {
         return;
     }
-    let may_reserve = is_at_once && claim_of(queues, slot).is_none() && queues.waiting_claims.has_room_in_turn();
+    // A partition does not know how heavy the work was that has passed it since an earlier request.
+    let channel = queues.channel_row(slot);
+    let may_be_heavier = limiter.is_borrowed(part)
+        && matches!(channel.blocked_by, Some(BlockedBy::Limit { weight: 2.., .. }))
+        && channel.limit_history.as_ref().is_some_and(|history| history.changes > 0);
+    let may_reserve =
+        (is_at_once || may_be_heavier) && claim_of(queues, slot).is_none() && queues.waiting_claims.has_room_in_turn();
     if note_lost_turn(queues, slot, part) || may_reserve {
         join_wait_queue(queues, slot, part, limiter, cx);
     }

@@ -9,6 +9,8 @@
 //! Within the guarantee of a share, the first poll is enough. If no poll comes in time, the claim [lapses](super::lapsed_claims), and the next ten are ignored.
 //! Otherwise, a slow worker would keep the capacity idle after each of its polls, and never get it.
 
+use std::cell::LazyCell;
+
 use willow_model::{
     Id,
     bugs::{self, Bug},
@@ -22,6 +24,7 @@ use super::{
 };
 use crate::{
     Context, WaiterId,
+    context::work::Work,
     limiter::Limiter,
     paging::draw::mix,
     queue::{
@@ -96,6 +99,12 @@ pub(super) fn is_ignored(queues: &Queues, slot: Slot<Channel>) -> bool {
     queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.ignored_polls > 0)
 }
 
+/// Whether the claim of a channel waits for a worker that polls.
+pub(in crate::queue) fn is_polled(queues: &Queues, slot: Slot<Channel>) -> bool {
+    queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.is_polled)
+        && !bugs::is_on(Bug::NothingKeptForPolls)
+}
+
 /// No worker waits for a claim that is ready. True if its capacity is kept for a poll.
 pub(super) fn keep_for_poll(
     queues: &mut Queues,
@@ -104,8 +113,7 @@ pub(super) fn keep_for_poll(
     cx: &mut Context,
 ) -> bool {
     let channel = queues.channel_row(slot);
-    let is_kept = channel.limit_history.as_ref().is_some_and(|history| history.is_polled)
-        && !bugs::is_on(Bug::NothingKeptForPolls)
+    let is_kept = is_polled(queues, slot)
         && is_served(queues, channel.queue)
         && pause_of(&queues.channels, &queues.queue_states, slot, cx).is_none()
         && limiter.keep_claim(claim, cx);
@@ -128,10 +136,19 @@ pub(super) fn kept_channel(
         .find(|slot| may_take(&queues.channels, queues.state(picker.queue), picker, *slot))
 }
 
-/// Whether capacity is kept for a poll of this queue, or the claim of one is about to lapse.
-pub(in crate::queue) fn awaits_poll(queues: &Queues, queue: Slot<QueueRow>, limiter: &Limiter) -> bool {
+/// Whether capacity is kept for this poll, or a claim is about to lapse without it.
+pub(in crate::queue) fn awaits_poll(
+    queues: &Queues,
+    (queue, poll): (Slot<QueueRow>, &Dequeue),
+    limiter: &Limiter,
+) -> bool {
     let is_unwanted = |slot| queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.is_unwanted);
-    queues.waiting_claims.polled(queue).take(LOOKED_AT).any(|slot| is_kept(queues, slot, limiter) || is_unwanted(slot))
+    let state = queues.state(queue);
+    let picker = LazyCell::new(|| Picker::new(queue, poll, state, &mut Work::default()));
+    let mut polled = queues.waiting_claims.polled(queue).take(LOOKED_AT);
+    polled.any(|slot| {
+        (is_kept(queues, slot, limiter) || is_unwanted(slot)) && wants(&queues.channels, state, &picker, slot)
+    })
 }
 
 /// Whether the Limiter keeps capacity for the next item of a channel.

@@ -14,6 +14,7 @@ use crate::{
         dispatch::{
             channel_order::ChannelOrder,
             consumer_groups::{Taker, channel_query},
+            polls::is_polled,
         },
         state::{
             query_taints::tolerates,
@@ -53,10 +54,10 @@ impl WorkerDemand<'_> {
     pub(crate) fn has_worker(&mut self, items: BlockedWork) -> bool {
         let queues = self.queues;
         match items {
-            BlockedWork::Claim(claim) => queues
-                .waiting_claims
-                .channel_of(claim)
-                .is_some_and(|channel| self.wants_any(queues.channel_row(channel).queue, std::iter::once(channel))),
+            BlockedWork::Claim(claim) => queues.waiting_claims.channel_of(claim).is_some_and(|channel| {
+                is_polled(queues, channel)
+                    || self.wants_any(queues.channel_row(channel).queue, std::iter::once(channel))
+            }),
             BlockedWork::Watch(bucket, weight) => {
                 let next = |from| queues.blocked_sets.next_watcher((bucket, weight), from);
                 std::iter::successors(next(Slot::MIN), |queue| next(queue.next())).any(|queue| {

@@ -4,12 +4,20 @@
 //! partitions take turns: the loans of the others are recalled, and what they give back goes to the one that has waited longest.
 //! Free capacity is held back only for a need that has a waiter, and that can be met without the partitions that are unavailable.
 //! While an item waits for running ones to end, only other items are held back, because those that run may need holds.
+//!
+//! Two reservations outlast a recall: what a partition keeps for a poll, and what a starving waiter needs while it waits for another
+//! bucket. Starving waiters go first, in the same order in all buckets, so the oldest gets all its loans.
 
-use willow_core::limiter::BucketUsage;
+use std::ops::{
+    ControlFlow::{self, Break, Continue},
+    RangeBounds,
+};
+
+use willow_core::limiter::{BucketUsage, LoanTerms, OnlyFor};
 use willow_model::bugs::{self, Bug};
 
 /// One partition, as the lender sees it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Borrower {
     pub(super) usage: BucketUsage,
     /// Partitions are served in this order.
@@ -20,103 +28,229 @@ pub(super) struct Borrower {
     pub(super) is_protected: bool,
     /// Otherwise, it keeps its loan for an unknown time.
     pub(super) is_available: bool,
+    /// Whether its last loan was for items, and none has started.
+    pub(super) has_idle_items: bool,
+    /// Whether its starving waiter may get the bucket that blocks it only after running items have ended.
+    pub(super) waits_for_items_elsewhere: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Loan {
     pub(super) amount: u64,
-    /// Whether no item may use it.
-    pub(super) is_for_increments: bool,
+    pub(super) terms: LoanTerms,
 }
 
 impl Loan {
-    pub(super) const fn of(usage: &BucketUsage) -> Self {
-        Self { amount: usage.loan, is_for_increments: usage.is_for_increments }
+    fn new(amount: u64, only_for: Option<OnlyFor>) -> Self {
+        Self { amount, terms: LoanTerms { only_for: only_for.filter(|_| amount > 0), ..LoanTerms::default() } }
     }
-}
 
-/// The most that the partition can come to use.
-fn committed(usage: &BucketUsage) -> u64 {
-    if bugs::is_on(Bug::CapacityLentTwice) { usage.loan } else { usage.loan.max(usage.used) }
+    pub(super) fn of(usage: &BucketUsage) -> Self {
+        Self { amount: usage.loan, terms: usage.terms }
+    }
 }
 
 /// The new loan of each borrower. Recalled capacity is lent only in a later round, when a report shows that it is unused.
 pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
-    let mut loans: Vec<Loan> = borrowers.iter().map(|borrower| Loan::of(&borrower.usage)).collect();
-    let limit = borrowers.iter().map(|borrower| borrower.usage.limit).min().unwrap_or(0);
-    let without = |all: u64, part: fn(&Borrower) -> u64| borrowers.iter().map(part).fold(all, u64::saturating_sub);
-    let mut free = without(limit, |it| committed(&it.usage));
-    let obtainable = without(limit, |it| if it.is_available { 0 } else { committed(&it.usage) });
-    let unused = without(obtainable, |it| if it.is_available { it.usage.used } else { 0 });
-    let used_by_items = borrowers.iter().fold(0, |sum: u64, it| sum.saturating_add(it.usage.used_by_items));
-    let mut asking: Vec<usize> =
-        (0..borrowers.len()).filter(|at| (1..=obtainable).contains(&borrowers[*at].usage.need)).collect();
-    asking.sort_by_key(|at| borrowers[*at].turn_ms);
-    let mut keeps: Vec<bool> = borrowers.iter().map(|it| it.is_protected || !it.is_available).collect();
-    for (position, &at) in asking.iter().enumerate() {
-        let usage = &borrowers[at].usage;
-        let lacking = usage.used.saturating_add(usage.need).saturating_sub(committed(usage));
-        if lacking <= free {
-            let granted = lacking + (free - lacking) / (asking.len() - position + 1) as u64;
-            loans[at] = Loan { amount: committed(usage) + granted, is_for_increments: false };
-            (free, keeps[at]) = (free - granted, true);
-            continue;
-        }
-        if !usage.has_no_waiter && usage.waits_for_items(used_by_items) {
-            let recalled = loans.iter_mut().enumerate().filter(|(other, _)| *other != at && !keeps[*other]);
-            recalled.filter(|(_, loan)| !loan.is_for_increments).for_each(|(_, loan)| *loan = Loan::default());
-            let most = obtainable.saturating_sub(used_by_items);
-            lend_to_increments(borrowers, (&mut loans, &mut keeps), &asking[..position], (free, most));
-            break;
-        }
-        // A need without a waiter holds others back only while idle loans return.
-        let reserves = !usage.has_no_waiter || usage.need <= unused;
-        let recalled = (0..loans.len()).filter(|other| *other != at && !keeps[*other]);
-        if reserves || lacking <= recalled.clone().map(|other| loans[other].amount).fold(free, u64::saturating_add) {
-            recalled.for_each(|other| loans[other] = Loan::default());
-        }
-        if reserves {
-            loans[at].is_for_increments = false;
-            break;
-        }
+    let mut round = Round::new(borrowers);
+    let mut requests = Vec::new();
+    for (at, Borrower { usage, turn_ms, .. }) in borrowers.iter().enumerate() {
+        let starving = usage.starving_elsewhere();
+        let turn = usage
+            .starving
+            .filter(|_| starving.is_none())
+            .map_or(Turn::Ordinary(*turn_ms), |it| Turn::Starving(it.since_ms));
+        requests.extend((usage.need > 0).then_some((turn, at, usage.need)));
+        requests.extend(starving.map(|it| (Turn::Starving(it.since_ms), at, usage.kept.saturating_add(it.amount))));
     }
-    loans
+    requests.retain(|(.., need)| *need <= round.obtainable);
+    requests.sort_unstable();
+    let _held_back = requests.iter().enumerate().try_for_each(|(position, &(turn, at, need))| match turn {
+        Turn::Starving(_) if borrowers[at].usage.starving_elsewhere().is_some() => round.reserve(at, need),
+        _ => round.serve(at, need, requests.len() - position),
+    });
+    round.into_loans()
 }
 
-/// Lends the `free` capacity to increments that need no more than the `most` that running items leave. The `served` have had their turn.
-fn lend_to_increments(
-    borrowers: &[Borrower],
-    (loans, keeps): (&mut [Loan], &mut [bool]),
-    served: &[usize],
-    (mut free, most): (u64, u64),
-) {
-    let asks = |at: &usize| borrowers[*at].is_available && (1..=most).contains(&borrowers[*at].usage.increment_need);
-    let mut asking: Vec<usize> = (0..borrowers.len()).filter(|at| asks(at) && !served.contains(at)).collect();
-    asking.sort_by_key(|at| borrowers[*at].increments_turn_ms);
-    for at in asking {
-        let usage = &borrowers[at].usage;
-        let lacking = usage.used.saturating_add(usage.increment_need).saturating_sub(committed(usage));
-        if lacking > free {
-            // Also the loan of the waiting item, or what it cannot use would stay idle.
-            (0..loans.len())
-                .filter(|other| *other != at && !keeps[*other])
-                .for_each(|other| loans[other] = Loan::default());
-            return;
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Turn {
+    Starving(u64),
+    Ordinary(u64),
+}
+
+/// What a round has decided for one borrower.
+struct Part {
+    borrower: Borrower,
+    loan: Loan,
+    /// The most that it can come to use.
+    committed: u64,
+    /// What a recall leaves it for its reservations, beside its usage.
+    reserved: u64,
+    /// See [`LoanTerms::protected`].
+    protected: Option<u64>,
+    is_served: bool,
+}
+
+impl Part {
+    fn lacking(&self, need: u64) -> u64 {
+        self.borrower.usage.used.saturating_add(need).saturating_sub(self.committed)
+    }
+
+    fn may_be_recalled(&self) -> bool {
+        self.borrower.is_available && !self.borrower.is_protected && !self.is_served
+    }
+
+    fn recalled(&self) -> Loan {
+        let amount = if self.reserved == 0 { 0 } else { self.borrower.usage.used + self.reserved };
+        Loan::new(amount, Some(OnlyFor::Reservations))
+    }
+
+    fn has_increment(&self, needs: impl RangeBounds<u64>) -> bool {
+        self.borrower.is_available && !self.is_served && needs.contains(&self.borrower.usage.increment_need)
+    }
+}
+
+/// Its steps break if the free capacity is held back from all later requests.
+struct Round {
+    parts: Vec<Part>,
+    free: u64,
+    /// The limit without what unavailable partitions may use.
+    obtainable: u64,
+    /// What is not free before running items end: their usage, and what is reserved for those who wait for some.
+    bound_by_items: u64,
+}
+
+impl Round {
+    fn new(borrowers: &[Borrower]) -> Self {
+        let part = |borrower @ Borrower { usage, .. }| Part {
+            borrower,
+            loan: Loan::of(&usage),
+            committed: if bugs::is_on(Bug::CapacityLentTwice) { usage.loan } else { usage.loan.max(usage.used) },
+            reserved: usage.kept.min(usage.loan.saturating_sub(usage.used)),
+            protected: None,
+            is_served: false,
+        };
+        let parts: Vec<Part> = borrowers.iter().copied().map(part).collect();
+        let limit = borrowers.iter().map(|borrower| borrower.usage.limit).min().unwrap_or(0);
+        let unavailable = parts.iter().filter(|it| !it.borrower.is_available);
+        Self {
+            free: parts.iter().map(|it| it.committed).fold(limit, u64::saturating_sub),
+            obtainable: unavailable.map(|it| it.committed).fold(limit, u64::saturating_sub),
+            bound_by_items: borrowers.iter().map(|it| it.usage.used_by_items).fold(0, u64::saturating_add),
+            parts,
         }
-        loans[at] = Loan { amount: committed(usage) + lacking, is_for_increments: true };
-        (free, keeps[at]) = (free - lacking, true);
+    }
+
+    /// Serves the next request of a borrower. So many are `left`, with this one.
+    fn serve(&mut self, at: usize, need: u64, left: usize) -> ControlFlow<()> {
+        let (usage, lacking) = (self.parts[at].borrower.usage, self.parts[at].lacking(need));
+        if lacking <= self.free {
+            self.lend(at, lacking + (self.free - lacking) / (left as u64 + 1), None);
+            return Continue(());
+        }
+        if !usage.has_no_waiter && usage.waits_for_items(self.bound_by_items) {
+            return self.serve_only_increments(at);
+        }
+        // A need without a waiter holds others back only while idle loans return.
+        let available = self.parts.iter().filter(|it| it.borrower.is_available);
+        let unused =
+            available.map(|it| it.borrower.usage.used + it.reserved).fold(self.obtainable, u64::saturating_sub);
+        let reserves = !usage.has_no_waiter || need <= unused;
+        let free = self.free;
+        if reserves || lacking <= self.recallable(at).map(|it| it.loan.amount).fold(free, u64::saturating_add) {
+            self.recallable(at).for_each(|other| other.loan = other.recalled());
+        }
+        if !reserves {
+            return Continue(());
+        }
+        self.parts[at].loan.terms.only_for.take_if(|it| *it == OnlyFor::Increments);
+        Break(())
+    }
+
+    /// Sets capacity aside for a starving waiter that another bucket blocks.
+    fn reserve(&mut self, at: usize, need: u64) -> ControlFlow<()> {
+        let (borrower, lacking) = (self.parts[at].borrower, self.parts[at].lacking(need));
+        let most = self.obtainable.saturating_sub(self.bound_by_items);
+        let is_item = borrower.usage.starving.is_some_and(|it| it.is_item);
+        let yields = is_item && (borrower.waits_for_items_elsewhere || need > most);
+        let is_in_the_way =
+            yields && self.parts.iter().any(|it| it.has_increment(most.saturating_sub(need) + 1..=most));
+        if lacking <= self.free && !is_in_the_way {
+            let part = &mut self.parts[at];
+            (part.reserved, part.committed, self.free) = (need, part.committed + lacking, self.free - lacking);
+            part.protected = borrower.usage.starving.map(|it| it.since_ms);
+            if part.loan.amount < part.recalled().amount {
+                part.loan = part.recalled();
+            }
+            self.bound_by_items += if yields { need } else { 0 };
+            return Continue(());
+        }
+        self.parts[at].loan = Loan::new(self.parts[at].loan.amount, Some(OnlyFor::Reservations));
+        if is_in_the_way {
+            return self.serve_only_increments(at);
+        }
+        self.recallable(at).for_each(|other| other.loan = other.recalled());
+        Break(())
+    }
+
+    /// The item of a borrower waits for running ones. Lends to the increments that fit beside those.
+    fn serve_only_increments(&mut self, waiting: usize) -> ControlFlow<()> {
+        let of_items = self.recallable(waiting).filter(|it| it.loan.terms.only_for != Some(OnlyFor::Increments));
+        of_items.for_each(|other| other.loan = other.recalled());
+        let most = self.obtainable.saturating_sub(self.bound_by_items);
+        let mut asking: Vec<usize> =
+            (0..self.parts.len()).filter(|at| self.parts[*at].has_increment(1..=most)).collect();
+        asking.sort_by_key(|at| self.parts[*at].borrower.increments_turn_ms);
+        for at in asking {
+            let Part { borrower: Borrower { usage, .. }, reserved, .. } = self.parts[at];
+            let lacking =
+                self.parts[at].lacking(usage.increment_need.saturating_add(reserved.saturating_sub(usage.kept)));
+            if lacking > self.free {
+                // Also the loan of the waiting item, or what it cannot use would stay idle.
+                self.recallable(at).for_each(|other| other.loan = other.recalled());
+                break;
+            }
+            self.lend(at, lacking, Some(OnlyFor::Increments));
+        }
+        Break(())
+    }
+
+    fn lend(&mut self, at: usize, more: u64, only_for: Option<OnlyFor>) {
+        let part = &mut self.parts[at];
+        (part.committed, self.free) = (part.committed + more, self.free - more);
+        (part.loan, part.is_served) = (Loan::new(part.committed, only_for), true);
+    }
+
+    fn recallable(&mut self, except: usize) -> impl Iterator<Item = &mut Part> {
+        let parts = self.parts.iter_mut().enumerate();
+        parts.filter(move |(at, part)| *at != except && part.may_be_recalled()).map(|(_, part)| part)
+    }
+
+    /// Also notes whose items are passed for lack of a waiting worker: they get no loan, or lose one that they have not used.
+    fn into_loans(self) -> Vec<Loan> {
+        let has_lent = self.parts.iter().any(|part| part.is_served);
+        let loan_of = |Part { borrower, mut loan, protected, is_served, .. }| {
+            let usage = borrower.usage;
+            loan.terms.protected = protected;
+            loan.terms.is_passed = has_lent && !is_served && usage.is_need_of_item && usage.has_no_waiter
+                || borrower.has_idle_items && loan.amount < usage.loan;
+            loan
+        };
+        self.parts.into_iter().map(loan_of).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use willow_core::limiter::Starving;
+    use willow_model::Id;
 
     use super::*;
 
     fn borrower(limit: u64, (used, loan, need, turn_ms): (u64, u64, u64, u64)) -> Borrower {
         let usage = BucketUsage { limit, used, loan, need, ..BucketUsage::default() };
-        Borrower { usage, turn_ms, increments_turn_ms: turn_ms, is_protected: false, is_available: true }
+        Borrower { usage, turn_ms, increments_turn_ms: turn_ms, is_available: true, ..Borrower::default() }
     }
 
     fn amounts(borrowers: &[Borrower]) -> Vec<u64> {
@@ -130,7 +264,7 @@ mod tests {
         borrowers[3].usage.increment_need = 1;
         assert_eq!(amounts(&borrowers), [0, 0, 0, 0], "holds end by themselves");
         borrowers[0].usage.used_by_items = 1;
-        assert_eq!(allocate(&borrowers)[2..], [Loan::default(), Loan { amount: 1, is_for_increments: true }]);
+        assert_eq!(allocate(&borrowers)[2..], [Loan::default(), Loan::new(1, Some(OnlyFor::Increments))]);
     }
 
     #[test]
@@ -149,6 +283,37 @@ mod tests {
         assert_eq!(amounts(&[(0, 0, 0, 9), (0, 0, 1, 5), (0, 0, 1, 2)].map(|it| borrower(1, it))), [0, 0, 1]);
     }
 
+    #[test]
+    fn a_recall_leaves_what_is_kept_for_a_poll() {
+        let mut borrowers = [(1, 4, 0, 9), (0, 0, 1, 5)].map(|it| borrower(4, it));
+        borrowers[0].usage.kept = 2;
+        assert_eq!(allocate(&borrowers), [Loan::new(3, Some(OnlyFor::Reservations)), Loan::default()]);
+    }
+
+    fn starving(since_ms: u64, amount: u64, is_elsewhere: bool) -> Starving {
+        Starving {
+            since_ms,
+            amount,
+            is_item: true,
+            blocked_by: is_elsewhere.then(|| Id::from_u128(1)),
+            waits_for_own_items: false,
+        }
+    }
+
+    #[test]
+    fn a_starving_waiter_loses_its_loan_only_to_an_older_one_or_to_a_hold_that_it_may_wait_for() {
+        let mut borrowers = [(0, 4, 0, 9), (0, 0, 1, 5)].map(|it| borrower(4, it));
+        borrowers[0].usage.starving = Some(starving(20, 4, true));
+        for (since_ms, loan) in [(None, 4), (Some(10), 0), (Some(30), 4)] {
+            borrowers[1].usage.starving = since_ms.map(|since_ms| starving(since_ms, 1, false));
+            assert_eq!(amounts(&borrowers), [loan, 0]);
+        }
+        borrowers[1].usage.increment_need = 1;
+        assert_eq!(amounts(&borrowers), [4, 0]);
+        borrowers[0].waits_for_items_elsewhere = true;
+        assert_eq!(amounts(&borrowers), [0, 0]);
+    }
+
     proptest! {
         #[test]
         fn the_limit_holds_even_if_every_recall_is_lost(limit in 0..60_u64, parts in prop::collection::vec((0..9_u64, 0..9_u64, 0..5_u64, 0..9_u64), 1..8)) {
@@ -156,7 +321,10 @@ mod tests {
             for it in &mut borrowers {
                 (it.usage.has_no_waiter, it.is_available) = (it.turn_ms % 2 == 0, it.turn_ms % 5 != 0);
                 (it.usage.is_need_of_item, it.usage.used_by_items) = (it.turn_ms % 3 != 0, it.usage.used / 2);
-                it.usage.increment_need = it.turn_ms % 4;
+                (it.usage.increment_need, it.usage.kept) = (it.turn_ms % 4, it.usage.loan % 3);
+                let mix = it.turn_ms + it.usage.used;
+                it.usage.starving = (mix % 3 == 0).then(|| starving(mix, 1 + mix % 5, mix % 2 == 0));
+                it.waits_for_items_elsewhere = mix % 4 == 0;
             }
             let before = borrowers.iter().map(|it| it.usage.loan.max(it.usage.used));
             let after: u64 = before.clone().zip(amounts(&borrowers)).map(|(before, loan)| before.max(loan)).sum();

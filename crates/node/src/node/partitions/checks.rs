@@ -79,7 +79,7 @@ impl Router {
             (limit.remaining, limit.is_partial) = (total.free(), false);
             limit.reset_ms = total.frees_in_ms.unwrap_or(0);
             limit.retry_after_ms = limit.retry_after_ms.map(|own_ms| own_ms.max(limit.reset_ms));
-            if total.admits(limit.requested) {
+            if total.seen_by(false).admits(limit.requested) {
                 (limit.status, limit.retry_after_ms) = (CheckStatus::Ok, None);
             }
         }

@@ -13,7 +13,7 @@
 
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use willow_core::{
-    Command, Outcome, Refusal, id_of,
+    Command, Feature, Outcome, Refusal, id_of,
     partition::{
         Anchor, FindWork, FoundWork, HashRange, MappedPartition, PartitionError, PartitionMap, PartitionOutcome, Route,
         ValueHash,
@@ -86,7 +86,7 @@ impl Router {
         partitions.swap(0, first);
         let repeats = Repeats { router: self, map, call, dequeue, began_ms: self.now_ms() };
         let mut search = Search { router: self, map, call, dequeue, repeats, partitions, skipped: None };
-        if self.state.returning_workers.lock().is_due(dequeue, self.now_ms()) {
+        if self.has(Feature::BestItemFirst) && self.state.returning_workers.is_due(dequeue, self.now_ms()) {
             Box::pin(search.prefer_reservation()).await?;
         }
         match search.try_first(map.owner(anchor)).await? {
@@ -103,8 +103,9 @@ impl Router {
                 return Ok(taken);
             }
             taken.1.received();
-            let found =
-                self.read(owner(map, hash), FindWork { queue: id_of(&dequeue.queue), requests: Vec::new() }).await?;
+            let found = self
+                .read(owner(map, hash), FindWork { queue: id_of(&dequeue.queue), requests: Vec::new(), poll: None })
+                .await?;
             let spent_ms = self.now_ms() - began_ms;
             if spent_ms < BORROW_MS
                 && Box::pin(self.is_loan_coming(map, found.short, Patience::after(spent_ms))).await?
@@ -121,9 +122,11 @@ impl Router {
 }
 
 impl Search<'_> {
-    /// Makes a partition the first choice if it awaits a poll.
+    /// Makes a partition the first choice if it awaits this request.
     async fn prefer_reservation(&mut self) -> Result<()> {
-        let found = self.probe(&FindWork { queue: id_of(&self.dequeue.queue), requests: Vec::new() }, false).await?;
+        let poll = Some(Box::new(self.dequeue.clone()));
+        let found =
+            self.probe(&FindWork { queue: id_of(&self.dequeue.queue), requests: Vec::new(), poll }, false).await?;
         let awaiting = found.into_iter().find(|(_, work)| work.awaits_poll);
         if let Some(at) = awaiting.and_then(|(awaiting, _)| self.partitions.iter().position(|it| *it == awaiting)) {
             self.partitions.swap(0, at);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use willow_core::{
     Command, Feature, Outcome, SpaceNumber,
-    limiter::{GetLoans, GlobalBucket, ListBorrowed, LoanReport, SetLoans},
+    limiter::{GetLoans, GlobalBucket, ListBorrowed, LoanReport, LoanTerms, SetLoans},
     limits,
     partition::{Ceilings, HomeCommand, MappedPartition, PartitionCommand, PartitionOutcome},
 };
@@ -87,11 +87,11 @@ impl Agreement {
             self.relist_ms.get_or_insert_with(|| router.now_ms() + RELIST_MS);
         }
         if !loans.is_empty() || !self.is_fenced {
-            let for_increments = loans.iter().filter(|(.., loan)| loan.is_for_increments);
-            let for_increments = for_increments.map(|(bucket, ..)| bucket.clone()).collect();
+            // Older logs have no terms.
+            let has_terms = loans.iter().any(|(.., loan)| loan.terms != LoanTerms::default());
+            let terms = loans.iter().filter(|_| has_terms).map(|(.., loan)| loan.terms).collect();
             let loans = loans.into_iter().map(|(bucket, _, loan)| (bucket, loan.amount)).collect();
-            let command =
-                PartitionCommand::SetLoans(SetLoans { fence, generation: self.generation, loans, for_increments });
+            let command = PartitionCommand::SetLoans(SetLoans { fence, generation: self.generation, loans, terms });
             self.is_fenced = false;
             self.order(router, self.partition.space, command.into()).await?;
             self.is_fenced = true;

@@ -49,23 +49,35 @@ pub(super) struct Total {
     need: u64,
     pub(super) frees_in_ms: Option<u64>,
     /// The partitions with a waiter that does not fit yet. The free capacity is reserved for them.
-    pub(super) waiting: u32,
+    waiting: u32,
     /// Those of them that increments pass, because they wait for running items.
     waiting_for_items: u32,
+    /// What is kept for polls and for starving waiters. Others can get the rest.
+    kept: u64,
+    /// The part of it that increments may get all the same. Only the lender knows whether they do.
+    kept_for_items: u64,
 }
 
 impl Total {
     fn of(parts: &[BucketUsage], withheld: u64) -> Self {
         let limit = parts.iter().map(|part| part.limit).min().unwrap_or(0);
         let used = parts.iter().fold(withheld, |sum, part| sum.saturating_add(part.used));
+        let sum = |of: fn(&BucketUsage) -> Option<u64>| parts.iter().filter_map(of).fold(0, u64::saturating_add);
         let reserves = |part: &&BucketUsage| {
             !part.has_no_waiter && part.need > limit.saturating_sub(used) && part.need <= limit.saturating_sub(withheld)
         };
-        let used_by_items = parts.iter().fold(0, |sum: u64, part| sum.saturating_add(part.used_by_items));
+        let used_by_items = sum(|it| Some(it.used_by_items));
         Self {
             limit,
             used,
-            need: parts.iter().map(|part| part.need).filter(|need| *need > 0).min().unwrap_or(0),
+            need: parts
+                .iter()
+                .map(|part| part.need.saturating_sub(part.kept))
+                .filter(|need| *need > 0)
+                .min()
+                .unwrap_or(0),
+            kept: sum(|it| Some(it.kept)).saturating_add(sum(|it| Some(it.starving_elsewhere()?.amount))),
+            kept_for_items: sum(|it| Some(it.starving_elsewhere().filter(|it| it.is_item)?.amount)),
             frees_in_ms: parts.iter().filter_map(|part| part.frees_in_ms).min(),
             waiting: parts.iter().filter(reserves).count() as u32,
             waiting_for_items: parts.iter().filter(reserves).filter(|it| it.waits_for_items(used_by_items)).count()
@@ -74,11 +86,12 @@ impl Total {
     }
 
     /// As an item sees it, or else an increment.
-    const fn seen_by(self, for_item: bool) -> Self {
+    pub(super) const fn seen_by(self, for_item: bool) -> Self {
         if for_item {
             self
         } else {
-            Self { waiting: self.waiting - self.waiting_for_items, waiting_for_items: 0, ..self }
+            let (waiting, kept) = (self.waiting - self.waiting_for_items, self.kept - self.kept_for_items);
+            Self { waiting, kept, waiting_for_items: 0, kept_for_items: 0, ..self }
         }
     }
 
@@ -86,9 +99,19 @@ impl Total {
         self.limit.saturating_sub(self.used)
     }
 
+    /// The part of the free capacity that no new request gets.
+    pub(super) fn reserved(&self) -> u64 {
+        if self.waiting > 0 { self.free() } else { self.kept.min(self.free()) }
+    }
+
+    /// At least so many waiters go before a new request that would fit otherwise.
+    fn waiting_before(&self, amount: u64) -> u32 {
+        if amount > self.free() || self.admits(amount) { 0 } else { self.waiting.max(1) }
+    }
+
     /// Whether a new request lacks nothing but a loan.
     pub(super) const fn admits(&self, amount: u64) -> bool {
-        amount <= self.free() && self.waiting == 0
+        amount <= self.free().saturating_sub(self.kept) && self.waiting == 0
     }
 }
 
@@ -181,9 +204,7 @@ impl Router {
             let Some(total) = bucket_of(blocking).and_then(|_| totals.next()) else { return false };
             let total = total.seen_by(for_item);
             blocking.used = total.used;
-            if blocking.requested <= total.free() {
-                blocking.waiting = blocking.waiting.max(total.waiting);
-            }
+            blocking.waiting = blocking.waiting.max(total.waiting_before(blocking.requested));
             match &mut blocking.retry {
                 Retry::Window { after_ms, .. } => {
                     *after_ms = after_ms.map(|own_ms| own_ms.max(total.frees_in_ms.unwrap_or(0)))
@@ -239,7 +260,7 @@ impl Router {
         }
         for (limit, total) in shown.into_iter().zip(self.total_usage(map, buckets, Patience::Full).await?) {
             let (total, fits) = (total.seen_by(false), limit.requested <= total.free());
-            limit.waiting = limit.waiting.max(if fits { total.waiting } else { 0 });
+            limit.waiting = limit.waiting.max(total.waiting_before(limit.requested));
             // A partition that still has the loan admits the request, although others wait.
             limit.allowed = limit.requested == 0 || fits && (limit.allowed || total.admits(limit.requested));
             limit.used = total.used;

@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use tokio::sync::oneshot;
 use willow_core::{
     Outcome,
-    limiter::{BucketUsage, GetLoans, GlobalBucket, LoanReport},
+    limiter::{BucketUsage, GetLoans, GlobalBucket, LoanReport, OnlyFor, Starving},
     limits,
     partition::{HomeCommand, MappedPartition, PartitionMap, PartitionOutcome},
 };
@@ -84,6 +84,7 @@ struct Grant {
     at_ms: u64,
     /// Whether no report has shown yet that work has started under it.
     is_unused: bool,
+    is_for_item: bool,
     /// The same as `at_ms` for a loan that only increments may use. That uses up no turn of the partition's items.
     for_increments_ms: u64,
 }
@@ -211,20 +212,41 @@ impl Lender {
         });
         let borrowers: Option<Vec<_>> =
             self.accounts.iter().map(|account| account.as_borrower(bucket, terms?)).collect();
-        let Some(borrowers) = borrowers else { return };
+        let Some(mut borrowers) = borrowers else { return };
+        for (borrower, account) in borrowers.iter_mut().zip(&self.accounts) {
+            borrower.waits_for_items_elsewhere =
+                borrower.usage.starving_elsewhere().is_some_and(|it| self.waits_for_items(account, it));
+        }
         for (account, loan) in self.accounts.iter_mut().zip(allocate(&borrowers)).filter(|(it, _)| it.is_current) {
             let Some((usage, grant)) = account.buckets.get_mut(bucket).filter(|(it, _)| Loan::of(it) != loan) else {
                 continue;
             };
             // A grant counts from now on. A recall counts only when a report confirms it.
-            if loan.is_for_increments {
-                (usage.loan, usage.increment_need, grant.for_increments_ms) = (loan.amount, 0, now_ms);
-            } else if loan.amount > usage.loan || usage.need > 0 && usage.used.saturating_add(usage.need) <= loan.amount
-            {
-                (usage.loan, usage.need, grant.at_ms, grant.is_unused) = (loan.amount, 0, now_ms, true);
+            let meets_need = usage.need > 0 && usage.used.saturating_add(usage.need) <= loan.amount;
+            let is_same = (loan.amount, loan.terms.only_for) == (usage.loan, usage.terms.only_for);
+            match loan.terms.only_for {
+                Some(OnlyFor::Increments) if !is_same => (usage.increment_need, grant.for_increments_ms) = (0, now_ms),
+                None if loan.amount > usage.loan || meets_need => {
+                    (usage.need, grant.at_ms, grant.is_unused) = (0, now_ms, true);
+                    grant.is_for_item = usage.is_need_of_item;
+                }
+                _ => {}
             }
+            usage.loan = usage.loan.max(loan.amount);
             account.new_loans.push((bucket.clone(), usage.id, loan));
         }
+    }
+
+    /// See [`Borrower::waits_for_items_elsewhere`]. An older starving waiter may do so in its turn.
+    fn waits_for_items(&self, account: &Account, starving: Starving) -> bool {
+        let short = account.report.iter().flat_map(|report| &report.short);
+        let mut known = short.filter_map(|bucket| Some((bucket, account.buckets.get(bucket)?.0)));
+        let Some((bucket, own)) = known.find(|(_, usage)| usage.id == starving.blocked_by) else {
+            return starving.waits_for_own_items;
+        };
+        let mut all = self.accounts.iter().filter_map(|it| it.buckets.get(bucket)).map(|(usage, _)| usage);
+        own.waits_for_items(all.clone().map(|it| it.used_by_items).fold(0, u64::saturating_add))
+            || all.any(|it| it.starving.is_some_and(|other| other.since_ms < starving.since_ms))
     }
 }
 
@@ -248,13 +270,7 @@ impl Account {
             let ceilings = self.agreement.ceilings.as_ref().filter(|_| !bugs::is_on(Bug::LoanWaitsForAllPartitions));
             let loan = ceilings.filter(|it| it.limits_defined == terms.limits_defined)?.of(terms.usage.id?);
             let usage = BucketUsage { limit: terms.usage.limit, loan, ..BucketUsage::default() };
-            return Some(Borrower {
-                usage,
-                turn_ms: 0,
-                increments_turn_ms: 0,
-                is_protected: true,
-                is_available: !self.is_down,
-            });
+            return Some(Borrower { usage, is_protected: true, is_available: !self.is_down, ..Borrower::default() });
         };
         // Loans of several limits change hands one after the other, which takes longer.
         let held =
@@ -269,13 +285,18 @@ impl Account {
             (false, true) => new_ms.max(turn_ms),
             (false, false) => new_ms,
         };
+        // Its turn lasts as long as its loan passes from one job to the next. Otherwise, it could stay first, and keep that loan for ever.
+        let serves_itself = usage.terms.only_for.is_none() && usage.need <= usage.loan;
+        let served_ms = if serves_itself { grant.at_ms.max(terms.now_ms.saturating_sub(turn_ms)) } else { grant.at_ms };
         let part = (usage.used as f64 / usage.limit.max(1) as f64).min(1.0);
         (report.limits_defined == Some(terms.limits_defined)).then_some(Borrower {
-            usage: BucketUsage { need: if self.is_down { 0 } else { usage.need }, ..usage },
-            turn_ms: grant.at_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64,
+            usage: if self.is_down { BucketUsage { need: 0, starving: None, ..usage } } else { usage },
+            turn_ms: served_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64,
             increments_turn_ms: grant.for_increments_ms,
             is_protected: grant.at_ms > 0 && terms.now_ms < grant.at_ms + protected_ms,
             is_available: !self.is_down,
+            has_idle_items: grant.is_for_item && grant.is_unused,
+            waits_for_items_elsewhere: false,
         })
     }
 

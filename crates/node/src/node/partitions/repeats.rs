@@ -62,7 +62,7 @@ impl Repeats<'_> {
             Some(_) => self.requests().map(|(id, _)| id).collect(),
             None => self.call.request.into_iter().collect(),
         };
-        FindWork { queue: id_of(&self.dequeue.queue), requests }
+        FindWork { queue: id_of(&self.dequeue.queue), requests, poll: None }
     }
 
     /// The id of the request in its anchor. `None` if that makes no choice.
@@ -72,8 +72,11 @@ impl Repeats<'_> {
     }
 
     async fn find_answers(&self) -> Result<Vec<(MappedPartition, FoundWork)>> {
-        let find =
-            FindWork { queue: id_of(&self.dequeue.queue), requests: self.requests().map(|(id, _)| id).collect() };
+        let find = FindWork {
+            queue: id_of(&self.dequeue.queue),
+            requests: self.requests().map(|(id, _)| id).collect(),
+            poll: None,
+        };
         self.router.find_answers(&matching(self.map, &self.dequeue.query.filter), &find).await
     }
 
@@ -164,7 +167,7 @@ impl Router {
             _ => None,
         };
         if let (Some(dequeue), Some(request)) = (dequeue, call.request) {
-            let find = FindWork { queue: id_of(&dequeue.queue), requests: vec![request] };
+            let find = FindWork { queue: id_of(&dequeue.queue), requests: vec![request], poll: None };
             let found = self.find_answers(&all(map), &find).await?;
             if let Some(answer) = self.gather(found, None, (call, dequeue), &[(request, command.clone())]).await? {
                 return Ok(answer);

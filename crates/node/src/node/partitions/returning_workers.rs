@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use parking_lot::Mutex;
 use willow_core::queue::Dequeue;
 
 const ASK_EVERY_MS: u64 = 1000;
@@ -14,27 +15,28 @@ const QUERIES_MAX: usize = 1024;
 
 /// When each recent query was first seen, or has last asked all partitions.
 #[derive(Debug, Default)]
-pub(super) struct ReturningWorkers(BTreeMap<[u8; 32], u64>);
+pub(super) struct ReturningWorkers(Mutex<BTreeMap<[u8; 32], u64>>);
 
 impl ReturningWorkers {
     /// Notes a dequeue, and returns whether it asks all partitions first.
-    pub(super) fn is_due(&mut self, dequeue: &Dequeue, now_ms: u64) -> bool {
+    pub(super) fn is_due(&self, dequeue: &Dequeue, now_ms: u64) -> bool {
         let wanted = format!("{:?}", (&dequeue.queue, &dequeue.query.filter, &dequeue.tolerations));
         let key = *blake3::hash(wanted.as_bytes()).as_bytes();
-        if let Some(asked_ms) = self.0.get_mut(&key) {
+        let mut queries = self.0.lock();
+        if let Some(asked_ms) = queries.get_mut(&key) {
             let is_due = now_ms >= *asked_ms + ASK_EVERY_MS;
             *asked_ms = if is_due { now_ms } else { *asked_ms };
             return is_due;
         }
-        if self.0.len() >= QUERIES_MAX {
-            self.0.retain(|_, asked_ms| now_ms < *asked_ms + FORGOTTEN_MS);
+        if queries.len() >= QUERIES_MAX {
+            queries.retain(|_, asked_ms| now_ms < *asked_ms + FORGOTTEN_MS);
         }
-        if self.0.len() >= QUERIES_MAX {
+        if queries.len() >= QUERIES_MAX {
             // The new key is as good as random.
-            let other = self.0.range(key..).chain(&self.0).next().map(|(other, _)| *other);
-            other.and_then(|other| self.0.remove(&other));
+            let other = queries.range(key..).chain(&*queries).next().map(|(other, _)| *other);
+            other.and_then(|other| queries.remove(&other));
         }
-        self.0.insert(key, now_ms);
+        queries.insert(key, now_ms);
         false
     }
 }

@@ -53,7 +53,7 @@ pub(super) struct RoutingState {
     /// The values of ids that do not contain them.
     pub(super) located: Mutex<BTreeMap<Id, ValueHash>>,
     pub(super) outages: Mutex<BTreeMap<SpaceNumber, Outage>>,
-    pub(super) returning_workers: Mutex<super::returning_workers::ReturningWorkers>,
+    pub(super) returning_workers: super::returning_workers::ReturningWorkers,
     /// The positions of event streams in each partition, by the position that their clients have.
     pub(super) streams: Mutex<BTreeMap<(u64, u64), StreamPosition>>,
     pub(super) page_token_key: tokio::sync::OnceCell<willow_core::all_spaces::PageTokenKey>,

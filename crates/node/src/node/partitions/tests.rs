@@ -13,6 +13,7 @@ mod salvage;
 mod scenarios;
 mod sessions;
 mod shop;
+mod starvation;
 mod times;
 mod twins;
 mod utilization;

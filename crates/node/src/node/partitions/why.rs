@@ -10,15 +10,13 @@ use willow_model::{Id, KeyValues};
 use willow_query::{Filter, Op, Query};
 
 use super::{
-    global_limits::global_bucket,
+    global_limits::{Total, global_bucket},
     outages::Patience,
     router::{Result, Router, Target, all, unexpected},
 };
 
 /// The most buckets that one read looks up.
 const TOTALS: usize = 100;
-/// The total of a bucket whose free capacity is reserved. It blocks new work like a full one.
-const RESERVED: u64 = u64::MAX;
 
 fn chain_in(reply: &mut ReadReply) -> Result<&mut Chain> {
     match reply {
@@ -40,11 +38,11 @@ impl Router {
         Ok(views.into_iter().map(|(_, view)| view).find(|view| view.rule == rule && view.key_values == *key_values))
     }
 
-    /// Whether a bucket has free capacity, but only for a waiter that needs more.
-    async fn is_reserved(&self, map: &PartitionMap, view: &BucketView) -> Result<bool> {
+    /// The free capacity of a bucket that is reserved. It blocks new work as if it were used.
+    async fn reserved(&self, map: &PartitionMap, view: &BucketView) -> Result<u64> {
         let bucket = global_bucket(map, view.rule, view.override_, Some(&view.key_values));
         let totals = self.total_usage(map, bucket.into_iter().collect(), Patience::Full).await?;
-        Ok(totals.iter().any(|total| total.waiting > 0 && total.free() > 0))
+        Ok(totals.first().map_or(0, Total::reserved))
     }
 
     /// Adds the total of a bucket, if it is global and new. Returns whether it was.
@@ -54,8 +52,8 @@ impl Router {
             return Ok(false);
         }
         let used = match self.global_view(map, rule, key_values).await? {
-            Some(view) if self.is_reserved(map, &view).await? => RESERVED,
-            view => view.map_or(0, |view| view.used),
+            Some(view) => view.used.saturating_add(self.reserved(map, &view).await?),
+            None => 0,
         };
         self.totals.push(TotalUsage { rule, key_values: key_values.clone(), used });
         Ok(true)
@@ -94,8 +92,8 @@ impl Router {
                 chain.links.last_mut()
                 && let Some(total) =
                     router.totals.iter_mut().find(|it| it.rule == *rule && it.key_values == *key_values)
-                && total.used == RESERVED
                 && let Some(view) = self.global_view(map, *rule, key_values).await?
+                && self.reserved(map, &view).await? > 0
             {
                 // If the real usage would not block it, the reservation does.
                 (total.used, *used) = (view.used, view.used);

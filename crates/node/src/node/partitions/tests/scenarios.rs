@@ -72,12 +72,8 @@ fn a_delayed_command_of_an_earlier_lender_is_refused() {
         shop.run(global(Limit::At(1))).await;
         shop.run(hold(0, 0)).await;
         let partition = shop.settled().await.state.map.partitions[&1].space;
-        let delayed = PartitionCommand::SetLoans(SetLoans {
-            fence: (0, 1),
-            generation: 0,
-            loans: Vec::new(),
-            for_increments: Vec::new(),
-        });
+        let delayed =
+            PartitionCommand::SetLoans(SetLoans { fence: (0, 1), generation: 0, loans: Vec::new(), terms: Vec::new() });
         cluster.node(1).router(shop.space).order(partition, delayed).await.is_err()
     });
 }
