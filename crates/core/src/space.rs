@@ -407,7 +407,7 @@ impl Space {
             Command::Erase(erase) => self.erase(&erase),
             Command::Limit(command) => {
                 self.note_new_rule(&command);
-                let reply = self.limiter.apply(command, &mut self.cx);
+                let reply = self.limiter.apply(command, &|| self.queues.claimed_items(), &mut self.cx);
                 if let Some(rule) = self.limiter.new_item_scan.take() {
                     self.continue_rule(rule);
                 }

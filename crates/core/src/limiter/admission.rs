@@ -7,6 +7,7 @@ pub(super) mod fairness;
 pub(super) mod flow;
 pub(super) mod loan_reports;
 pub(super) mod loans;
+pub(super) mod owner_demand;
 pub(super) mod preemption;
 pub(super) mod shares;
 pub(super) mod starving;

@@ -32,7 +32,7 @@ operations! {
     SetCounter(it) => limiter.set_counter(&it, cx),
         CounterView = Outcome::Counter(counter) => counter;
     /// Renews a hold's lease.
-    HeartbeatHold(it) => limiter.heartbeat_hold(&it, cx),
+    HeartbeatHold(it) => limiter.heartbeat_hold(&it, &|| Box::new(|_, _| None), cx),
         Renewal = Outcome::Renewed { expires_in_ms, is_wanted_back } => Renewal { expires_in_ms, is_wanted_back };
     /// Releases a hold.
     ReleaseHold(it) => limiter.release_hold(&it, cx),

@@ -36,7 +36,7 @@ pub(crate) use admission::claim::Denied;
 pub(crate) use admission::loan_reports::BlockedWork;
 pub use admission::loan_reports::{BucketUsage, GetLoans, LoanReport, Starving};
 pub use admission::loans::{GlobalBucket, LoanTerms, OnlyFor, SetLoans};
-pub(crate) use admission::preemption::NextItem;
+pub(crate) use admission::owner_demand::NextItem;
 pub(crate) use admission::{
     watch::{OvertakenWatch, PassedWatch},
     whole_buckets::WholeBucket,
@@ -156,6 +156,7 @@ mod tables {
     pub(super) const OVERRIDES: u8 = 21;
     pub(super) const COUNTERS: u8 = 22;
     pub(super) const HOLDS: u8 = 23;
+    pub(super) const LINES: u8 = 26;
     pub(super) const WINDOWS: u8 = 27;
     pub(super) const STARTS: u8 = 28;
     pub(super) const ITEM_SCANS: u8 = 29;
@@ -181,8 +182,12 @@ impl Limiter {
         self.has_plain_wait_queues = !version.has(Feature::BestItemFirst);
     }
 
-    pub(crate) fn apply(&mut self, command: Command, cx: &mut Context) -> Reply {
-        let reply = self.apply_operation(command, cx);
+    /// A hold is preempted for the queue's `items` as far as they have workers.
+    pub(crate) fn apply<'a>(&mut self, command: Command, items: &dyn Fn() -> NextItem<'a>, cx: &mut Context) -> Reply {
+        let reply = match command {
+            Command::HeartbeatHold(it) if cx.has(Feature::BestItemFirst) => self.heartbeat_hold(&it, items, cx),
+            command => self.apply_operation(command, cx),
+        };
         // While a rule changes, a counter that changes may leave buckets, and make capacity available there.
         self.serve_due(Vec::new(), cx);
         reply
@@ -196,7 +201,7 @@ impl Limiter {
             (tables::HOLDS, &mut self.counters.holds),
             (24, &mut self.waiters),
             (25, &mut self.watched),
-            (26, &mut self.lines),
+            (tables::LINES, &mut self.lines),
             (tables::WINDOWS, &mut self.rule_set.windows),
             (tables::STARTS, self.starts.stored()),
             (tables::ITEM_SCANS, &mut self.item_scans),

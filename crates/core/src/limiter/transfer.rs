@@ -207,7 +207,8 @@ impl Limiter {
                 }
                 let counter = self.add(&self.target(&key_values, cx.now_ms), Amounts::held(hold.demand()), cx);
                 let expires_ms = hold.expires_ms.saturating_add(shift.legacy_ms);
-                let slot = self.counters.holds.insert(Hold { counter, expires_ms, give_back_ms: None, ..hold });
+                let give_back_ms = self.import_preemption((&key_values, &hold.demand()), hold.give_back_ms, cx);
+                let slot = self.counters.holds.insert(Hold { counter, expires_ms, give_back_ms, ..hold });
                 self.counters.holds_by_end.insert((counter, expires_ms, slot));
                 cx.timers.set(expires_ms, Timer::Hold(slot.tag()));
             }

@@ -29,6 +29,7 @@ pub(super) mod picker;
 pub(super) mod polls;
 pub(super) mod pool;
 pub(super) mod pool_search;
+pub(super) mod preemption;
 pub(super) mod recount;
 pub(super) mod search_job;
 pub(super) mod serve;

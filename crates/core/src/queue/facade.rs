@@ -417,6 +417,10 @@ impl Queues {
         transfer::may_deliver(&self.queues, &self.queue_states, queue)
     }
 
+    pub(crate) fn claimed_items(&self) -> crate::limiter::NextItem<'_> {
+        super::dispatch::further_items::FurtherItems::with_busy_workers(self, None).by_claim()
+    }
+
     pub(crate) fn awaits_poll(&self, queue: Id, poll: &super::Dequeue, limiter: &Limiter) -> bool {
         self.queues.slot(&queue).is_some_and(|queue| super::dispatch::polls::awaits_poll(self, (queue, poll), limiter))
     }

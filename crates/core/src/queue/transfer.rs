@@ -371,13 +371,15 @@ fn import_item(
         item.state = State::Delayed { due_ms };
     }
     if let State::InFlight(lease) = &mut item.state {
-        (extra.started_ms, extra.give_back_ms) = (extra.started_ms.or_else(|| Some(lease.started_ms())), None);
+        extra.started_ms = extra.started_ms.or_else(|| Some(lease.started_ms()));
         if cx.has(Feature::MovedCharges) && !lease.windows.is_empty() {
             extra.moved_at = cx.next_revision();
         }
         lease.expires_ms = lease.expires_ms.saturating_add(shift.legacy_ms);
         lease.timeout_ms = lease.timeout_ms.map(|at_ms| at_ms.saturating_add(shift.legacy_ms));
-        limiter.import_claim(&queues.counter_of(channel), demand, cx);
+        let counter = queues.counter_of(channel);
+        limiter.import_claim(&counter, demand.clone(), cx);
+        extra.give_back_ms = limiter.import_preemption((&counter, &demand), extra.give_back_ms, cx);
     }
     queues.extras.change(item.id, |stored| *stored = extra);
     queues.item_groups.member_moved(&item, true);

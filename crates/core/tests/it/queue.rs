@@ -23,6 +23,7 @@ mod many_queues;
 mod other_contenders;
 mod picks;
 mod polls;
+mod preemption;
 pub(crate) mod random_model;
 mod search;
 pub(crate) mod shares;

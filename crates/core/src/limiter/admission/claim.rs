@@ -69,7 +69,7 @@ impl Limiter {
             let Some((_, slot)) = waiter else {
                 // It has to wait for a full bucket anyway, and reserves nothing in the others meanwhile.
                 let full = cx.has(Feature::BestItemFirst).then(|| self.first_full(&target)).flatten();
-                return Err(self.denial_by(full.unwrap_or(applied), &target, cx));
+                return Err(self.denial_by(self.blocking_owner(&target).or(full).unwrap_or(applied), &target, cx));
             };
             self.rejoin_lines(slot, key_values, demand, cx);
             let denied = self.denial_of_waiting(slot);

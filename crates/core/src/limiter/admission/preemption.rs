@@ -9,36 +9,25 @@
 //! ```
 //! How much was asked of whom is stored with the wait queue until it has been given back, even if no request waits there in the
 //! meantime.
-//!
-//! A claim of the queue waits for one item. Behind it, there may be more in the same channel, which need capacity at the same
-//! time. Only the queue knows them ([`NextItem`]). So a hold is asked for the first one only.
 
 use willow_model::{
     KeyValues,
     bugs::{self, Bug},
 };
 
-use super::fairness::NEWCOMER;
+use super::{denial::clamp, owner_demand::NextItem};
 use crate::{
     Context, Feature, WaiterId,
     context::work::Work,
     limiter::{
-        BucketId, Demand, Limiter,
+        Demand, Limiter,
         state::{
-            bucket::Bucket,
             rows::{LimitRef, LineRow},
             target::{AppliedLimit, Target},
         },
     },
     limits,
 };
-
-/// Waiters of each share that are looked at to find out how much is needed.
-const NEEDED_BY: usize = 64;
-
-/// Goes through the items for which waiting claims stand, as long as consumers wait for them. The first call for a claim is about the
-/// item that it waits for, and each later one about the item behind. Returns what the item counts.
-pub(crate) type NextItem<'a> = Box<dyn FnMut(WaiterId, &mut Work) -> Option<Demand> + 'a>;
 
 /// An amount that was asked back, and the share to which it belongs.
 type Asked = (Option<LimitRef>, u64);
@@ -81,16 +70,32 @@ impl Limiter {
             return None;
         }
         let until_ms = cx.after(limits::GIVE_BACK_MS);
+        self.note_asked(&target, until_ms, cx);
+        Some(until_ms)
+    }
+
+    /// Work has arrived from another partition that had to be given back until this time. Returns the time if it still has to.
+    pub(crate) fn import_preemption(
+        &mut self,
+        (key_values, demand): (&KeyValues, &Demand),
+        until_ms: Option<u64>,
+        cx: &Context,
+    ) -> Option<u64> {
+        let until_ms = until_ms.filter(|_| cx.has(Feature::BestItemFirst))?;
+        self.note_asked(&self.target_for(key_values, demand, cx.now_ms), cx.after(limits::GIVE_BACK_MS), cx);
+        Some(until_ms)
+    }
+
+    fn note_asked(&mut self, target: &Target, until_ms: u64, cx: &Context) {
         // It comes back under all limits, whichever of them needs it.
         for applied in target.limits.iter().filter(|applied| applied.requested > 0) {
             let LimitRef::Rule(rule) = applied.limit else { continue };
             let Some(bucket) = applied.bucket.filter(|_| self.rule_set.has_shares(rule)) else { continue };
-            let (row, share) = (self.line_row(bucket), self.share_of(&target, applied.limit).map(|share| share.limit));
+            let (row, share) = (self.line_row(bucket), self.share_of(target, applied.limit).map(|share| share.limit));
             if let Some(line) = self.lines.get_mut(row) {
                 line.ask(share, applied.requested, cx.now_ms, until_ms);
             }
         }
-        Some(until_ms)
     }
 
     /// Whether others need this amount in the bucket of a limit.
@@ -109,64 +114,33 @@ impl Limiter {
         let bucket = self.buckets.get(slot);
         let Some(line) = bucket.line.as_deref().filter(|line| !line.blocked_here.is_empty()) else { return false };
         let asked: &[Asked] = line.row.and_then(|row| self.lines.get(row)).map_or(&[], |row| row.asked(target.now_ms));
+        let asked_of = |share| asked.iter().find(|(of, _)| *of == share).map_or(0, |(_, asked)| u128::from(*asked));
+        let mut coming = asked.iter().fold(terms.headroom(bucket.used), |sum, (_, asked)| sum.saturating_add(*asked));
         if let Some(share) = self.share_of(target, applied.limit)
             && let LimitRef::Override(of) = share.limit
         {
-            let asked = asked.iter().find(|(of, _)| *of == Some(share.limit)).map_or(0, |(_, asked)| *asked);
-            let kept = self.used(share).saturating_sub(u128::from(asked) + u128::from(applied.requested));
-            if kept < self.rule_set.override_(of).guarantee.unwrap_or(0).into() {
-                // At least a part of it is guaranteed to this share.
-                return false;
+            let guarantee = u128::from(self.rule_set.override_(of).guarantee.unwrap_or(0));
+            let staying = self.used(share).saturating_sub(asked_of(Some(share.limit)));
+            if staying.saturating_sub(applied.requested.into()) < guarantee {
+                if staying <= guarantee || self.has_plain_wait_queues {
+                    return false;
+                }
+                // Only a part of it is borrowed, so all work without a share goes first.
+                let in_shares: u128 = self.share_buckets(bucket).map(|share| self.buckets.get(share).used).sum();
+                coming = coming.saturating_add(clamp(bucket.used.saturating_sub(in_shares + asked_of(None))));
             }
         }
-        let coming = asked.iter().fold(terms.headroom(bucket.used), |sum, (_, asked)| sum.saturating_add(*asked));
-        self.is_more_needed(bucket, coming, target.now_ms, items, work)
+        if !self.has_plain_wait_queues {
+            // What exceeds a lowered limit frees nothing.
+            coming = coming.saturating_sub(clamp(bucket.used).saturating_sub(terms.headroom(0)));
+        }
+        self.is_more_needed((bucket, target), coming, items, work)
     }
 
-    /// Whether those to whom a part of this bucket is guaranteed wait for more of it than what is coming.
-    fn is_more_needed<'a>(
-        &self,
-        bucket: &Bucket,
-        coming: u64,
-        now_ms: u64,
-        items: &dyn Fn() -> NextItem<'a>,
-        work: &mut Work,
-    ) -> bool {
-        let (mut needed, mut fitting) = (0_u64, Vec::new());
-        for share in self.share_buckets(bucket) {
-            let Some(share) = self.share_in_use(self.buckets.get(share), now_ms) else { continue };
-            let (mut rest, mut waiters) = (share.rest(), Vec::new());
-            for (id, waiter) in share.line.into_iter().flat_map(|line| &line.blocked_here).take(NEEDED_BY) {
-                let amount = self.wanted(*waiter, bucket.limit);
-                if amount <= rest {
-                    (rest, needed) = (rest - amount, needed.saturating_add(amount));
-                    waiters.push(*id);
-                }
-            }
-            fitting.push((rest, waiters));
-        }
-        if needed > coming {
-            return true;
-        }
-        // All waiters come before the further items of one of them.
-        let (mut next_item, unit) = (items(), self.rule_set.unit(bucket.limit));
-        for waiter in fitting.iter().flat_map(|(_, waiters)| waiters) {
-            next_item(*waiter, work);
-        }
-        for (mut rest, waiters) in fitting {
-            for waiter in waiters {
-                while rest > 0
-                    && let Some(amount) =
-                        next_item(waiter, work).map(|item| item.of(unit)).filter(|amount| *amount <= rest)
-                {
-                    (rest, needed) = (rest - amount, needed.saturating_add(amount));
-                    if needed > coming {
-                        return true;
-                    }
-                }
-            }
-        }
-        false
+    /// Whether a claim waits for capacity that has been asked back.
+    pub(crate) fn awaits_preempted(&self, claim: WaiterId, now_ms: u64) -> bool {
+        let row = || self.lines.get(self.blocking_bucket(self.waiters.by_key(&claim)?)?.line.as_ref()?.row?);
+        row().is_some_and(|row| !row.asked(now_ms).is_empty())
     }
 
     /// Something has ended that had to be given back.
@@ -183,28 +157,5 @@ impl Limiter {
                 row.asked.retain(|(_, asked)| *asked > 0);
             }
         }
-    }
-
-    /// Whether a claim has to wait although its share would allow it, because others use what is guaranteed to it. Returns the bucket
-    /// that blocks it. Under a rate limit nothing is preempted, so only one claim of a share keeps its position, if no other limit blocks it.
-    pub(crate) fn is_lent_out(&self, key_values: &KeyValues, demand: &Demand, cx: &Context) -> Option<BucketId> {
-        let target = self.target_for(key_values, demand, cx.now_ms);
-        let blocked_by = self.first_blocking(&target, NEWCOMER)?;
-        let bucket = self.buckets.get(blocked_by.bucket?);
-        let share = self.share_of(&target, blocked_by.limit)?;
-        let LimitRef::Override(of) = share.limit else { return None };
-        let line = share.bucket.and_then(|share| self.buckets.get(share).line.as_deref());
-        let waiters = line.into_iter().flat_map(|line| line.blocked_here.values()).take(NEEDED_BY);
-        let waiting: u128 = waiters.map(|waiter| u128::from(self.wanted(*waiter, share.limit))).sum();
-        let is_guaranteed =
-            self.used(share) + waiting + u128::from(share.requested) <= self.rule_set.override_(of).guarantee?.into();
-        let can_come_back = self.rule_set.terms(blocked_by.limit).limit.per_ms().is_none();
-        let is_next = || {
-            let allows =
-                |other: &AppliedLimit| other.limit == blocked_by.limit || self.allows(&target, *other, NEWCOMER);
-            line.is_none_or(|line| line.blocked_here.is_empty()) && target.limits.iter().all(allows)
-        };
-        (is_guaranteed && (can_come_back || cx.has(Feature::BestItemFirst) && is_next()))
-            .then(|| self.derive_bucket_id(bucket.limit, &bucket.values))
     }
 }

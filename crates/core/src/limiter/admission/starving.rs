@@ -29,6 +29,11 @@ use crate::{
 const WINDOW_TURNS: usize = 3;
 
 impl Waiter {
+    /// Also if it insists on a window.
+    pub(super) fn starves(&self) -> bool {
+        self.starves_since_ms.is_some() || self.unused_windows_ms.iter().any(|ms| self.insists_on(*ms))
+    }
+
     fn insists_on(&self, window_ms: u64) -> bool {
         self.unused_windows_ms.iter().filter(|it| **it == window_ms).count() >= WINDOW_TURNS
     }
@@ -72,13 +77,9 @@ impl Limiter {
         window_ms.is_some_and(|ms| self.waiters.by_key(&waiter).is_some_and(|it| it.insists_on(ms)))
     }
 
-    /// Keeps capacity for such a waiter, and so for all older ones, as if it had been overtaken often enough.
-    pub(super) fn reserve_if_starving(&mut self, slot: Slot<Waiter>, bucket: Slot<Bucket>) {
-        let waiter = self.waiter(slot);
-        if waiter.starves_since_ms.is_none() && !waiter.unused_windows_ms.iter().any(|ms| waiter.insists_on(*ms)) {
-            return;
-        }
-        let (younger, row) = (WaiterId(waiter.id.0 + 1), self.line_row(bucket));
+    /// Keeps capacity for a waiter that is blocked elsewhere, and so for all older ones, as if it had been overtaken often enough.
+    pub(super) fn reserve_at_once(&mut self, waiter: WaiterId, bucket: Slot<Bucket>) {
+        let (younger, row) = (WaiterId(waiter.0 + 1), self.line_row(bucket));
         let Some(LineRow { overtook, .. }) = self.lines.get_mut(row) else { return };
         overtook.retain(|age| *age > younger);
         overtook.resize(limits::OVERTAKING_MAX, younger);

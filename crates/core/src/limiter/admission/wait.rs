@@ -109,7 +109,7 @@ impl Limiter {
 
     /// The limit at which a request has to wait: the first that never allows so much, or else the slowest that blocks it.
     pub(in crate::limiter) fn where_to_wait(&self, target: &Target, age: WaiterId) -> Option<AppliedLimit> {
-        let first_blocking = self.first_blocking(target, age)?;
+        let first_blocking = self.first_to_reclaim(target, age).or_else(|| self.first_blocking(target, age))?;
         let never_fits = |applied: &&AppliedLimit| {
             applied.is_in_force && !self.rule_set.terms(applied.limit).could_fit(applied.requested)
         };
@@ -157,6 +157,8 @@ impl Limiter {
     fn enter_lines(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit, cx: &mut Context) {
         let id = self.waiter(slot).id;
         let keeps_all = self.insists_on(id, blocked_by.limit);
+        // What borrowers have given back must not be lent again while its owner gets a loan, or reclaims another share.
+        let is_brief = self.is_global(blocked_by.limit) || self.can_reclaim(target, blocked_by);
         let can_ever_fit = self.rule_set.terms(blocked_by.limit).could_fit(blocked_by.requested);
         let bucket = self.bucket_or_create(blocked_by, target);
         let (mut also_needs, mut share) = (Vec::new(), None);
@@ -171,7 +173,9 @@ impl Limiter {
                     let bucket = self.bucket_or_create(*applied, target);
                     self.line(bucket).blocked_elsewhere.insert(id, applied.requested);
                     also_needs.push(applied.limit);
-                    self.reserve_if_starving(slot, bucket);
+                    if self.waiter(slot).starves() || is_brief && self.can_reclaim(target, *applied) {
+                        self.reserve_at_once(id, bucket);
+                    }
                 }
             }
             if let Some(applied) = self.share_of(target, blocked_by.limit) {

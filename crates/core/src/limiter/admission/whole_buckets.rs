@@ -144,7 +144,7 @@ impl Limiter {
         self.derive_bucket_id(part.limit, &self.values_under(target, part))
     }
 
-    fn values_under(&self, target: &Target, applied: AppliedLimit) -> Vec<u8> {
+    pub(super) fn values_under(&self, target: &Target, applied: AppliedLimit) -> Vec<u8> {
         let mut values = Vec::new();
         match applied.bucket {
             Some(bucket) => values.extend_from_slice(&self.buckets.get(bucket).values),

@@ -7,7 +7,7 @@ use super::increment::check_ttl;
 use crate::{
     Context, Reply,
     context::timer::Timer,
-    limiter::{Error, Limiter},
+    limiter::{Error, Limiter, NextItem},
     types::limit::Outcome,
 };
 
@@ -37,14 +37,18 @@ declare! {
 }
 
 impl Limiter {
-    pub(in crate::limiter) fn heartbeat_hold(&mut self, command: &HeartbeatHold, cx: &mut Context) -> Reply {
+    pub(in crate::limiter) fn heartbeat_hold<'a>(
+        &mut self,
+        command: &HeartbeatHold,
+        items: &dyn Fn() -> NextItem<'a>,
+        cx: &mut Context,
+    ) -> Reply {
         command.ttl_ms.map_or(Ok(()), |ttl_ms| check_ttl(ttl_ms, cx.version))?;
         self.live_hold(command.hold, cx.now_ms)?;
         let slot = self.counters.holds.slot(&command.hold).ok_or(Error::NoSuchHold)?;
         let hold = self.counters.holds.get(slot).expect("its slot was just found");
         let (demand, key_values) = (hold.demand(), self.counters.row(hold.counter).key_values.clone());
-        let give_back_ms =
-            hold.give_back_ms.or_else(|| self.needed_back(&key_values, &demand, &|| Box::new(|_, _| None), cx));
+        let give_back_ms = hold.give_back_ms.or_else(|| self.needed_back(&key_values, &demand, items, cx));
         let hold = self.counters.holds.get_mut(slot).expect("its slot was just found");
         hold.give_back_ms = give_back_ms;
         let before_ms = hold.expires_ms;

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use willow_model::{KeyValues, ValueRef, reserved};
 
 use crate::{
-    Context,
+    Context, Feature, LogVersion,
     limiter::{
         Costs, Limiter,
         state::{
             counters::Amounts,
-            rows::{BucketStarts, Counter, Hold, ItemScan, Override, Rule, RuleWindow, Stage},
+            rows::{BucketStarts, Counter, Hold, ItemScan, LimitRef, LineRow, Override, Rule, RuleWindow, Stage},
         },
         tables,
     },
@@ -27,12 +27,20 @@ use crate::{
 pub(crate) struct RuleCopy {
     queue: Box<str>,
     rules: BTreeMap<Slot<Rule>, Slot<Rule>>,
+    version: LogVersion,
+    overrides: BTreeMap<Slot<Override>, Slot<Override>>,
     counters: BTreeMap<Slot<Counter>, Slot<Counter>>,
 }
 
 impl RuleCopy {
-    pub(crate) fn new(queue: &str) -> Self {
-        Self { queue: queue.into(), rules: BTreeMap::new(), counters: BTreeMap::new() }
+    pub(crate) fn new(queue: &str, version: LogVersion) -> Self {
+        Self {
+            queue: queue.into(),
+            rules: BTreeMap::new(),
+            version,
+            overrides: BTreeMap::new(),
+            counters: BTreeMap::new(),
+        }
     }
 
     /// Copies a row if it belongs to the queue. The rows must come in the order of a snapshot.
@@ -59,7 +67,8 @@ impl RuleCopy {
                         ..it
                     })
                 };
-                to.rule_set.overrides.add_copy(row, of_copied)?;
+                let copied = to.rule_set.overrides.add_copy(row, of_copied)?;
+                self.overrides.extend(copied.map(|copied| (Slot::of_doc(row.slot), copied)));
             }
             tables::COUNTERS => {
                 let is_own = |counter: &Counter| {
@@ -88,6 +97,9 @@ impl RuleCopy {
                     None
                 })?;
             }
+            tables::LINES if self.version.has(Feature::BestItemFirst) => {
+                to.lines.add_copy(row, |line| self.preemptions_of(line))?;
+            }
             tables::WINDOWS => {
                 let of_copied =
                     |window: RuleWindow| Some(RuleWindow { rule: *self.rules.get(&window.rule)?, ..window });
@@ -108,6 +120,17 @@ impl RuleCopy {
             _ => {}
         }
         Ok(())
+    }
+
+    /// What has been asked back is not asked for a second time. That of other queues delays new preemptions until it is due.
+    fn preemptions_of(&self, line: LineRow) -> Option<LineRow> {
+        let copy_of = |limit| match limit {
+            LimitRef::Rule(rule) => self.rules.get(&rule).copied().map(LimitRef::Rule),
+            LimitRef::Override(share) => self.overrides.get(&share).copied().map(LimitRef::Override),
+        };
+        let asked: Vec<_> = line.asked.iter().map(|(share, amount)| (share.and_then(copy_of), *amount)).collect();
+        let limit = copy_of(line.limit).filter(|_| !asked.is_empty())?;
+        Some(LineRow { limit, asked, overtook: Vec::new(), is_unserved: false, ..line })
     }
 }
 

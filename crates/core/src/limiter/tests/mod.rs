@@ -53,7 +53,7 @@ impl World {
     fn run(&mut self, command: Command) -> Reply {
         self.cx.entropy += 1;
         self.cx.work.allow(crate::limits::COMMAND_ROWS);
-        self.limiter.apply(command, &mut self.cx)
+        self.limiter.apply(command, &|| Box::new(|_, _| None), &mut self.cx)
     }
 
     fn take_buckets_with_capacity(&mut self) -> Vec<(BucketId, u64)> {

@@ -75,7 +75,7 @@ impl Run {
         let rows = self.random.below(60) as usize;
         self.both(rows, |world| {
             world.cx.entropy += 1;
-            world.limiter.apply(command.clone(), &mut world.cx)
+            world.limiter.apply(command.clone(), &|| Box::new(|_, _| None), &mut world.cx)
         })
     }
 

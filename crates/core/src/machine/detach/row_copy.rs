@@ -34,7 +34,7 @@ impl RowCopy {
             space: Box::default(),
             name: queue.clone(),
             queue: QueueCopy::new(queue),
-            rules: RuleCopy::new(queue),
+            rules: RuleCopy::new(queue, machine.version()),
         }
     }
 

@@ -20,7 +20,7 @@ use crate::{
     queue::{
         Error, Position, Queues, WorkResult,
         admin::pause::pause_like,
-        dispatch::owners::needed_back,
+        dispatch::preemption::needed_back,
         item_groups::merges::lost_result,
         state::{
             history::EndedDelivery,

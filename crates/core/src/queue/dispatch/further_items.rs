@@ -3,15 +3,22 @@
 //! The claim of a channel waits for its next item only. But if six consumers wait for six items, capacity for all of them is
 //! needed. Each item is given to a consumer that would take it, so that capacity is never reclaimed without a consumer for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use willow_model::Id;
+
+use super::{
+    blocked_lists::awaited_by,
+    picker::{Picker, wants},
+    polls::is_polled,
+};
 use crate::{
     WaiterId,
     context::work::Work,
     limiter::{Demand, NextItem},
     queue::{
         PauseKind, Queues,
-        state::rows::{Channel, Item},
+        state::rows::{Channel, Item, QueueRow},
     },
     table::Slot,
 };
@@ -28,6 +35,25 @@ pub(in crate::queue) struct FurtherItems<'a> {
     /// How many consumers of a group have got an item, by the oldest of them.
     served: BTreeMap<WaiterId, usize>,
     looked_at: usize,
+    /// `None` in an older log.
+    busy: Option<BusyWorkers<'a>>,
+}
+
+/// Workers that do not wait. Their number is unknown, so they count only for the first item of a claim.
+struct BusyWorkers<'a> {
+    /// The worker of the borrower that would have to stop.
+    borrower: Option<&'a Picker<'a>>,
+    /// Those that poll get one item at a time for each queue and share.
+    served: BTreeSet<(Slot<QueueRow>, Option<Id>)>,
+}
+
+impl BusyWorkers<'_> {
+    fn take(&mut self, queues: &Queues, slot: Slot<Channel>, work: &mut Work) -> bool {
+        let channel = queues.channel_row(slot);
+        work.spend(self.borrower.map_or(0, |picker| picker.row_cost));
+        self.borrower.is_some_and(|picker| wants(&queues.channels, queues.state(picker.queue), picker, slot))
+            || is_polled(queues, slot) && self.served.insert((channel.queue, awaited_by(channel)))
+    }
 }
 
 /// What waits in a channel, and for it.
@@ -39,7 +65,11 @@ struct Waiting<'a> {
 
 impl<'a> FurtherItems<'a> {
     pub(in crate::queue) fn new(queues: &'a Queues) -> Self {
-        Self { queues, channels: BTreeMap::new(), served: BTreeMap::new(), looked_at: 0 }
+        Self { queues, channels: BTreeMap::new(), served: BTreeMap::new(), looked_at: 0, busy: None }
+    }
+
+    pub(in crate::queue) fn with_busy_workers(queues: &'a Queues, borrower: Option<&'a Picker<'a>>) -> Self {
+        Self { busy: Some(BusyWorkers { borrower, served: BTreeSet::new() }), ..Self::new(queues) }
     }
 
     /// As the Limiter asks for them.
@@ -55,12 +85,19 @@ impl<'a> FurtherItems<'a> {
         }
         self.looked_at += 1;
         work.spend(1);
-        let queues = self.queues;
+        let (queues, is_first) = (self.queues, !self.channels.contains_key(&channel));
         let waiting = self.channels.entry(channel).or_insert_with(|| waiting_in(queues, channel, work));
         let served = &mut self.served;
-        let has_consumer = |(oldest, consumers): &&(WaiterId, usize)| served.get(oldest).unwrap_or(&0) < consumers;
-        let (group, _) = waiting.consumers.iter().find(has_consumer)?;
-        *served.entry(*group).or_default() += 1;
+        let has_consumer = |(oldest, consumers): &&(WaiterId, usize)| {
+            let first = queues.consumers.by_key(oldest).filter(|_| self.busy.is_some());
+            *served.get(oldest).unwrap_or(&0)
+                < consumers + first.map_or(0, |it| it.dequeue.items_at_once().saturating_sub(1))
+        };
+        if let Some((group, _)) = waiting.consumers.iter().find(has_consumer) {
+            *served.entry(*group).or_default() += 1;
+        } else if !is_first || !self.busy.as_mut()?.take(queues, channel, work) {
+            return None;
+        }
         waiting.items.next().map(Item::demand)
     }
 }

@@ -8,6 +8,8 @@
 //! It cannot end as soon as no worker waits, because none does between two polls, or while a long poll is renewed. Once its capacity is
 //! [kept for a poll](super::polls), asking is not enough: a worker has to take the item.
 
+use willow_model::Id;
+
 use super::{
     blocked_lists::awaited_by,
     blocked_sets::open_blocked_set,
@@ -16,7 +18,7 @@ use super::{
     picker::{Picker, wants},
     polls::is_kept,
     sides::find_taker,
-    waiting_claims::{LIMIT_CHANGES_MIN, is_crowded_out},
+    waiting_claims::{LIMIT_CHANGES_MIN, claim_of, is_crowded_out},
 };
 use crate::{
     Context, WaiterId,
@@ -55,10 +57,19 @@ pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter,
 /// A channel that has been passed often enough keeps its claim, or it might never find capacity under all its limits at once.
 fn check_other_limits(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
     let Some(history) = queues.channel_row(slot).limit_history.as_deref().copied() else { return };
-    let own = limiter.whole_bucket_around(history.bucket, 0, cx).filter(|_| history.changes < LIMIT_CHANGES_MIN);
+    let stays = history.changes >= LIMIT_CHANGES_MIN
+        || history.waiter.is_some_and(|claim| limiter.is_reclaiming(claim, cx.now_ms));
+    let before = awaited_by(queues.channel_row(slot)).unwrap_or(history.bucket);
+    let own = limiter
+        .whole_bucket_around(history.bucket, 0, cx)
+        .or_else(|| limiter.whole_bucket_around(before, 0, cx))
+        .filter(|_| !stays);
     if own.is_some_and(|own| move_if_blocked_beside(queues, slot, &[own], limiter, cx)) {
         let bucket = awaited_by(queues.channel_row(slot)).unwrap_or(history.bucket);
         queues.waiting_claims.withdraw(&mut queues.channels, slot, bucket);
+        if may_preempt(queues, slot, limiter, cx) {
+            open_sets_from(queues, (before, 1), limiter, cx);
+        }
     } else if let Some(claim) = history.waiter {
         limiter.recheck_claim(claim, cx);
     }
@@ -67,9 +78,12 @@ fn check_other_limits(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Li
 /// The worker for the work of a share may be the one that has to give the capacity back, and asks for nothing until then.
 fn has_worker(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut Context) -> bool {
     find_taker(queues, slot, true, WaiterId(0), cx) != Taker::Nobody
-        || limiter.has_shares()
-            && queues.state(queues.channel_row(slot).queue).counts.in_flight > 0
-            && limiter.may_preempt(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms)
+        || may_preempt(queues, slot, limiter, cx)
+            && claim_of(queues, slot).is_some_and(|claim| limiter.awaits_preempted(claim, cx.now_ms))
+}
+
+fn may_preempt(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &Context) -> bool {
+    limiter.has_shares() && limiter.may_preempt(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms)
 }
 
 /// Cancels a claim, and opens the sets of the heavy channels that its bucket blocks. Otherwise, the worker's next channel would get a
@@ -78,8 +92,14 @@ fn lapse(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Limiter, cx: &m
     queues.waiting_claims.give_up(&mut queues.channels, slot, true, cx);
     let Some(BlockedBy::Limit { bucket, .. }) = queues.channel_row(slot).blocked_by else { return };
     queues.unblock_channel(slot, limiter);
-    let heavy = queues.blocked_sets.closed_by(bucket, 2).take(cx.work.left() / ROW_CHANGED);
-    for (queue, set) in heavy.collect::<Vec<_>>() {
+    // A share has only as many claims as its guarantee covers, so any other channel may be next.
+    let lightest = if may_preempt(queues, slot, limiter, cx) { 1 } else { 2 };
+    open_sets_from(queues, (bucket, lightest), limiter, cx);
+}
+
+fn open_sets_from(queues: &mut Queues, (bucket, lightest): (Id, u64), limiter: &mut Limiter, cx: &mut Context) {
+    let closed = queues.blocked_sets.closed_by(bucket, lightest).take(cx.work.left() / ROW_CHANGED);
+    for (queue, set) in closed.collect::<Vec<_>>() {
         if cx.work.is_spent() {
             return;
         }
@@ -111,6 +131,23 @@ pub(in crate::queue) fn forget_polls(
 ) {
     for slot in wanted_of(queues, queues.waiting_claims.polled(queue).collect(), (queue, dequeue), limiter, cx) {
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = false);
+    }
+}
+
+/// A worker has got all that it has asked for, by a claim. Nobody else is preempted for it until it polls again.
+pub(super) fn withdraw_polled_owners(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    dequeue: &Dequeue,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    for slot in wanted_of(queues, queues.waiting_claims.polled(queue).collect(), (queue, dequeue), limiter, cx) {
+        if !cx.work.is_spent() && may_preempt(queues, slot, limiter, cx) {
+            cx.work.spend(ROW_CHANGED);
+            queues.waiting_claims.cancel(&mut queues.channels, slot);
+            queues.unblock_channel(slot, limiter);
+        }
     }
 }
 

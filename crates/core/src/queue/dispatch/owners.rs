@@ -16,7 +16,6 @@ use willow_model::{Key, reserved};
 use willow_query::{Filter, Op, Query};
 
 use super::{
-    further_items::FurtherItems,
     pick_channel::pick_channel,
     picker::{Pick, Picker},
     waiting_claims::join_wait_queue,
@@ -29,7 +28,7 @@ use crate::{
         PauseKind, Queues,
         state::{
             pauses::pause_of,
-            rows::{Channel, Item, QueueRow, State},
+            rows::{Channel, QueueRow},
         },
     },
     table::Slot,
@@ -60,7 +59,7 @@ pub(super) fn request_for_lease(dequeue: &Dequeue, limiter: &Limiter, cx: &Conte
 }
 
 /// The request of a worker that takes every item without taints.
-fn anything(queue: Selector) -> Dequeue {
+pub(super) fn anything(queue: Selector) -> Dequeue {
     Dequeue {
         queue,
         query: Query::default(),
@@ -151,38 +150,4 @@ pub(super) fn want_back(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut 
     if let Some(bucket) = limiter.is_lent_out(&queues.counter_of(slot), &queues.demand_of(slot), cx) {
         join_wait_queue(queues, slot, bucket, limiter, cx);
     }
-}
-
-/// Until when a consumer has to give an item back, because others need the capacity that it has borrowed.
-pub(in crate::queue) fn needed_back(
-    queues: &mut Queues,
-    slot: Slot<Item>,
-    limiter: &mut Limiter,
-    cx: &mut Context,
-) -> Option<u64> {
-    if !limiter.has_shares() {
-        return None;
-    }
-    if let Some(give_back_ms) = queues.extra(slot).give_back_ms {
-        return Some(give_back_ms);
-    }
-    if cx.work.is_spent() {
-        // The next renewal asks again.
-        return None;
-    }
-    let (channel, demand) = (queues.item_row(slot).channel, queues.item_row(slot).demand());
-    // Work that waits, and that no consumer has tried to take, is in no wait queue yet.
-    let queue = queues.channel_row(channel).queue;
-    let request = match &queues.item_row(slot).state {
-        State::InFlight(lease) => lease.request.clone(),
-        State::Waiting | State::Delayed { .. } => None,
-    };
-    let request = request.unwrap_or_else(|| Arc::new(anything(Selector::Id(queues.queue_row(queue).id))));
-    if let Some(owner) = owner_before(queues, queue, channel, &request, limiter, cx) {
-        want_back(queues, owner, limiter, cx);
-    }
-    let further = || FurtherItems::new(queues).by_claim();
-    let give_back_ms = limiter.needed_back(&queues.counter_of(channel), &demand, &further, cx);
-    queues.change_extra(slot, |extra| extra.give_back_ms = give_back_ms);
-    give_back_ms
 }

@@ -14,6 +14,7 @@ use super::{
     denied_polls::{note_denied, reserve_for_poll},
     fair_keys::use_fair_key,
     heavy_items::reserve_for_heavier,
+    lapsed_claims::withdraw_polled_owners,
     limit_turns::{cursor_names, note_turn, rival_before},
     next_turn::{Asker, Entrant},
     oversized_items::restore_oversized_item,
@@ -164,7 +165,7 @@ pub(in crate::queue) fn take_items(
     picker.start_at(&cursors, &queues.cursors, cx);
     picker.offered = scope.channel();
     picker.scan = scan.map(|scan| *scan);
-    let (mut bytes, mut tries) = (0, 0);
+    let (mut bytes, mut tries, mut has_claimed) = (0, 0, false);
     let request = request_for_lease(dequeue, limiter, cx);
     while taken.items.len() < dequeue.items_at_once() && bytes < DEQUEUE_BYTES {
         let picked = match scope.pick(queues, &mut picker, tries > 0, cx) {
@@ -189,7 +190,7 @@ pub(in crate::queue) fn take_items(
             }
         };
         cx.work.spend(DELIVERED);
-        queues.waiting_claims.forget_limits(&mut queues.channels, channel);
+        has_claimed |= queues.waiting_claims.forget_limits(&mut queues.channels, channel).is_some();
         queues.channel_mut(channel).state.counter = Some(counter);
         let stop = takes_turn.then(|| picker.stop_from(picker.cursor, queues.channel_row(picked)));
         let nonce = mix(u128::from(picker.entropy), tries);
@@ -214,6 +215,9 @@ pub(in crate::queue) fn take_items(
     }
     taken.scan = picker.scan.take().map(Box::new);
     reserve_for_poll(queues, taken.items.len(), &mut picker, limiter, cx);
+    if has_claimed && limiter.has_shares() && taken.items.len() == dequeue.items_at_once() {
+        withdraw_polled_owners(queues, queue, dequeue, limiter, cx);
+    }
     taken
 }
 

@@ -1,0 +1,191 @@
+//! Borrowers are preempted for just the work of a share that can start then.
+
+use willow_core::{
+    Outcome,
+    limiter::{self, CreateOverride, HeartbeatHold, Increment, Limit, Selector},
+    queue::{self, Delivery, Dequeue, Extend},
+};
+
+use super::contention::{add_share_of, limited_to};
+use crate::support::{
+    check_replay_and_restore, kv, pattern,
+    queue::{Bench, config, dequeue, item, of, q, with},
+};
+
+const HOUR_MS: u64 = 3_600_000;
+const BORROWER: &str = r#"team = "b""#;
+const OWNER: &str = r#"team = "o""#;
+
+fn request(query: &str, max_items: u32, wait_ms: u64) -> Dequeue {
+    Dequeue { lease_ms: Some(HOUR_MS), ..dequeue(query, max_items, wait_ms) }
+}
+
+/// Fills a limit of 10 with borrowers whose worker has this query. 6 are guaranteed to the owner.
+fn lend(bench: &mut Bench, query: &str) -> Vec<Delivery> {
+    add_share_of(bench, "team=o", 6);
+    bench.try_enqueue(vec![item("pool=db site=a team=b", "borrowed"); 10]);
+    bench.take(request(query, 10, 0))
+}
+
+fn add_own(bench: &mut Bench, keys: &str, items: usize, channels: usize) {
+    let all: Vec<_> = (0..items).map(|n| item(&format!("pool=db team=o {keys} n={}", n % channels), "own")).collect();
+    all.chunks(100).for_each(|part| drop(bench.try_enqueue(part.to_vec())));
+}
+
+/// Renews all leases, and returns those that have to end.
+fn preempted(bench: &mut Bench, running: &[Delivery]) -> Vec<Delivery> {
+    let is_wanted_back = |delivery: &&Delivery| {
+        let renewed = bench.apply(Extend { queue: q(), delivered: of(delivery), lease_ms: None });
+        matches!(renewed, Ok(Outcome::Queue(queue::Outcome::Extended { is_wanted_back: true, .. })))
+    };
+    running.iter().filter(is_wanted_back).cloned().collect()
+}
+
+fn pass_seconds(bench: &mut Bench, seconds: usize) {
+    (0..seconds).for_each(|_| bench.logged.pass(1000));
+}
+
+#[test]
+fn as_many_are_preempted_as_the_workers_and_the_other_limits_of_the_owner_allow() {
+    for channels in [1, 9] {
+        for (workers, max_items, own_limit, expected) in
+            [(1, 1, 9, 1), (3, 1, 9, 3), (1, 4, 9, 4), (8, 1, 9, 6), (6, 1, 2, 2), (6, 1, 0, 0)]
+        {
+            let mut bench = limited_to(10);
+            let running = lend(&mut bench, BORROWER);
+            bench.rule("own", "team=o", own_limit);
+            add_own(&mut bench, "", 9, channels);
+            for _ in 0..workers {
+                bench.wait(request(OWNER, max_items, HOUR_MS));
+            }
+            assert_eq!(
+                preempted(&mut bench, &running).len(),
+                expected,
+                "{channels} channels, {workers} workers, limit {own_limit}"
+            );
+            check_replay_and_restore(&mut bench.logged, workers);
+        }
+    }
+}
+
+#[test]
+fn holds_are_preempted_alike() {
+    for channels in [1, 9] {
+        let mut bench = limited_to(10);
+        add_share_of(&mut bench, "team=o", 6);
+        let (owner, within, costs) = Default::default();
+        let hold = Increment {
+            key_values: kv("pool=db"),
+            amount: 1,
+            hold_ttl_ms: Some(HOUR_MS),
+            wait_ms: 0,
+            owner,
+            within,
+            costs,
+        };
+        let holds: Vec<_> = (0..10).map(|_| bench.logged.call(hold.clone()).hold.expect("a hold").id).collect();
+        add_own(&mut bench, "", 9, channels);
+        bench.wait(request(OWNER, 2, HOUR_MS));
+        let renewals = holds.into_iter().map(|hold| bench.apply(HeartbeatHold { hold, ttl_ms: None }));
+        let asked = renewals
+            .filter(|it| matches!(it, Ok(Outcome::Limit(limiter::Outcome::Renewed { is_wanted_back: true, .. }))));
+        assert_eq!(asked.count(), 2);
+    }
+}
+
+#[test]
+fn one_is_preempted_for_each_item_that_a_worker_polls_for() {
+    let mut bench = limited_to(10);
+    let running = lend(&mut bench, BORROWER);
+    add_own(&mut bench, "", 9, 9);
+    for _ in 0..6 {
+        assert!(bench.take(request(OWNER, 1, 0)).is_empty());
+        let [one] = &preempted(&mut bench, &running)[..] else { panic!("not one") };
+        bench.release(one);
+        assert_eq!(bench.take(request(OWNER, 1, 0)).len(), 1);
+        assert!(preempted(&mut bench, &running).is_empty());
+    }
+}
+
+#[test]
+fn a_worker_that_has_left_preempts_nobody_and_hides_no_other() {
+    let mut bench = limited_to(10);
+    let running = lend(&mut bench, BORROWER);
+    add_own(&mut bench, "", 20, 20);
+    bench.wait(request(OWNER, 1, 11_000));
+    pass_seconds(&mut bench, 12);
+    assert!(preempted(&mut bench, &running).is_empty());
+    bench.wait(request("n = 19", 1, HOUR_MS));
+    pass_seconds(&mut bench, 22);
+    assert_eq!(preempted(&mut bench, &running).len(), 1);
+}
+
+#[test]
+fn channels_that_another_limit_blocks_do_not_hide_the_item_of_an_owner() {
+    for (query, used) in [(BORROWER, 0), (BORROWER, 1), ("", 0), ("", 1)] {
+        let mut bench = limited_to(10);
+        bench.rule("customer", "customer=full", used);
+        bench.enqueue(item("customer=full", "other"));
+        bench.take(request("", 1, 0));
+        let running = lend(&mut bench, query);
+        add_own(&mut bench, "customer=full", 2000, 2000);
+        if query == BORROWER {
+            bench.wait(request(OWNER, 1, HOUR_MS));
+        }
+        assert!(preempted(&mut bench, &running).is_empty());
+        add_own(&mut bench, "customer=other", 1, 1);
+        pass_seconds(&mut bench, 20);
+        assert_eq!(preempted(&mut bench, &running).len(), 1, "{query}, {used}");
+    }
+}
+
+#[test]
+fn a_limit_that_the_same_borrowers_fill_does_not_prevent_preemption() {
+    for rules in [[("db", "pool=db"), ("site", "site=a")], [("site", "site=a"), ("db", "pool=db")]] {
+        let mut bench = Bench::new(config());
+        rules.iter().for_each(|(name, keys)| bench.rule(name, keys, 10));
+        let running = lend(&mut bench, BORROWER);
+        add_own(&mut bench, "site=a", 3, 3);
+        for _ in 0..3 {
+            bench.wait(request(OWNER, 1, HOUR_MS));
+            pass_seconds(&mut bench, 30);
+            let [one] = &preempted(&mut bench, &running)[..] else { panic!("not one: {rules:?}") };
+            bench.release(one);
+            assert_eq!(bench.handed().len(), 1);
+        }
+    }
+}
+
+#[test]
+fn an_item_that_borrows_only_in_part_is_preempted_last() {
+    for (needed, expected) in [(1, 1), (2, 0)] {
+        let mut bench = limited_to(10);
+        add_share_of(&mut bench, "team=o", 9);
+        let (rule, key_values) = (Selector::Name("db".into()), pattern("team=b"));
+        bench.logged.call(CreateOverride {
+            rule,
+            name: "b".into(),
+            key_values,
+            limit: Limit::Unlimited,
+            guarantee: Some(1),
+            anchor: None,
+        });
+        bench.enqueue(with(item("pool=db team=b", "large"), |it| it.weight = Some(9)));
+        bench.enqueue(item("pool=db team=c", "small"));
+        let running = bench.take(request(r#"team != "o""#, 2, 0));
+        bench.enqueue(with(item("pool=db team=o", "own"), |it| it.weight = Some(needed)));
+        bench.wait(request(OWNER, 1, HOUR_MS));
+        // Once the large one stops, the small one can go on.
+        assert_eq!(preempted(&mut bench, &running), [running[expected].clone()]);
+    }
+}
+
+#[test]
+fn the_usage_above_a_lowered_limit_is_preempted_at_once_too() {
+    let mut bench = limited_to(10);
+    let running = lend(&mut bench, BORROWER);
+    bench.set_limit("db", 7);
+    add_own(&mut bench, "", 1, 1);
+    bench.wait(request(OWNER, 1, HOUR_MS));
+    assert_eq!(preempted(&mut bench, &running).len(), 4);
+}
