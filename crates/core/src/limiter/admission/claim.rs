@@ -68,7 +68,7 @@ impl Limiter {
         if let Some(applied) = self.first_blocking(&target, age).filter(|_| !has_capacity) {
             let Some((_, slot)) = waiter else {
                 // It has to wait for a full bucket anyway, and reserves nothing in the others meanwhile.
-                let full = cx.has(Feature::BestItemFirst).then(|| self.first_full(&target)).flatten();
+                let full = cx.has(Feature::BestItemFirst).then(|| self.longest_full(&target)).flatten();
                 return Err(self.denial_by(self.blocking_owner(&target).or(full).unwrap_or(applied), &target, cx));
             };
             self.rejoin_lines(slot, key_values, demand, cx);
@@ -175,7 +175,23 @@ impl Limiter {
     /// Puts a claim into the wait queues of all its limits, at the position of a new id. No call waits for it, and it has no deadline. It may be ready at
     /// once: see [`Limiter::take_ready_claims`].
     pub(crate) fn wait_to_claim(&mut self, id: WaiterId, key_values: &KeyValues, demand: &Demand, cx: &mut Context) {
-        let slot = self.waiters.insert(Waiter::new(id, key_values.clone(), demand.clone(), WaiterKind::Claim));
+        self.add_claim(Waiter::new(id, key_values.clone(), demand.clone(), WaiterKind::Claim), cx);
+    }
+
+    /// The same only for the limit that blocks it. That may stay full for long, and the others must not be idle meanwhile.
+    pub(crate) fn wait_for_one_limit(
+        &mut self,
+        id: WaiterId,
+        key_values: &KeyValues,
+        demand: &Demand,
+        cx: &mut Context,
+    ) {
+        let waiter = Waiter::new(id, key_values.clone(), demand.clone(), WaiterKind::Claim);
+        self.add_claim(Waiter { has_one_position: true, ..waiter }, cx);
+    }
+
+    fn add_claim(&mut self, waiter: Waiter, cx: &mut Context) {
+        let (id, slot) = (waiter.id, self.waiters.insert(waiter));
         self.waiters_by_age.insert(id, slot);
         self.join_lines(slot, cx);
     }

@@ -97,6 +97,7 @@ impl Limiter {
         match self.where_to_wait(&target, id) {
             Some(blocked_by) => self.enter_lines(slot, &target, blocked_by, cx),
             None if self.waiter(slot).kind == WaiterKind::Claim => {
+                self.allow_all_positions(slot);
                 // It stays in the wait queue until the queue has answered.
                 if let Some(first) = target.limits.iter().find(|applied| applied.is_in_force && applied.requested > 0) {
                     self.enter_lines(slot, &target, *first, cx);
@@ -165,7 +166,8 @@ impl Limiter {
         if can_ever_fit {
             self.block_in(bucket, slot);
             self.await_capacity(bucket, cx);
-            for applied in target.limits.iter().filter(|applied| applied.limit != blocked_by.limit) {
+            let others = if self.waiter(slot).has_one_position { &[][..] } else { &target.limits };
+            for applied in others.iter().filter(|applied| applied.limit != blocked_by.limit) {
                 // No request waits for a limit that denies nothing.
                 let can_deny =
                     applied.is_in_force && applied.requested > 0 && self.rule_set.terms(applied.limit).denies();
@@ -191,6 +193,12 @@ impl Limiter {
             waiter.lines =
                 Some(WaiterLines { blocked_by: blocked_by.limit, can_ever_fit, also_needs, share, is_kept: false });
         }
+    }
+
+    /// True if it had only one.
+    fn allow_all_positions(&mut self, slot: Slot<Waiter>) -> bool {
+        self.waiter(slot).has_one_position
+            && self.waiters.get_mut(slot).is_some_and(|it| std::mem::take(&mut it.has_one_position))
     }
 
     fn block_in(&mut self, bucket: Slot<Bucket>, slot: Slot<Waiter>) {
@@ -288,7 +296,16 @@ impl Limiter {
             }
             let target = self.target_of_waiter(waiter, cx.now_ms);
             cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
+            let had_one_position = self.allow_all_positions(slot);
             match self.where_to_wait(&target, id) {
+                None if had_one_position && target.limits.len() > 1 => {
+                    let limit = self.buckets.get(bucket).limit;
+                    if let Some(here) = target.limits.iter().find(|applied| applied.limit == limit) {
+                        self.leave_lines(slot);
+                        self.enter_lines(slot, &target, *here, cx);
+                    }
+                    return self.report_ready_claim(slot);
+                }
                 Some(blocked_by) => {
                     self.note_unused_turn((slot, &target), bucket, cx);
                     self.leave_lines(slot);

@@ -1,7 +1,7 @@
 //! The buckets for which items compete. The queue watches the bucket of each share by itself, because there may be capacity for one
 //! share and not for others. But the items of all shares, and those without one, take turns under the *whole* bucket.
 
-use std::sync::Arc;
+use std::{cmp::Reverse, sync::Arc};
 
 use willow_model::KeyValues;
 
@@ -54,7 +54,8 @@ impl Limiter {
         let target = self.target_for(key_values, demand, cx.now_ms);
         cx.work.spend(target.limits.len());
         if let Some(applied) = self.first_blocking(&target, waiter.unwrap_or(NEWCOMER))
-            && (self.first_full(&target).is_some() || !would_reserve(self.part_id(&target, applied), applied.requested))
+            && (self.longest_full(&target).is_some()
+                || !would_reserve(self.part_id(&target, applied), applied.requested))
         {
             // Within its guarantee, it is about to reserve, which it must do in its turn, too.
             let is_within = self.rest_of_share(&target, applied.limit).is_some_and(|rest| applied.requested <= rest);
@@ -108,9 +109,16 @@ impl Limiter {
         target.limits.iter().copied().filter(can_deny)
     }
 
-    /// The first limit that has no capacity at all for a request which comes now.
-    pub(super) fn first_full(&self, target: &Target) -> Option<AppliedLimit> {
-        self.enforced(target).find(|applied| !self.allows(target, AppliedLimit { requested: 1, ..*applied }, NEWCOMER))
+    /// Of the limits that have no capacity at all for a request which comes now, the one that probably stays full longest. Under another,
+    /// its channel would be in the way of those that can start.
+    pub(super) fn longest_full(&self, target: &Target) -> Option<AppliedLimit> {
+        let is_full =
+            |applied: &AppliedLimit| !self.allows(target, AppliedLimit { requested: 1, ..*applied }, NEWCOMER);
+        self.enforced(target).filter(is_full).min_by_key(|applied| {
+            let (terms, keys) =
+                (self.rule_set.terms(applied.limit), self.rule_set.pattern(applied.limit).iter().count());
+            (terms.could_fit(1), self.is_global(applied.limit), Reverse((terms.limit.per_ms(), keys)))
+        })
     }
 
     pub(super) fn whole_bucket_of(&self, target: &Target, applied: AppliedLimit, cx: &mut Context) -> WholeBucket {

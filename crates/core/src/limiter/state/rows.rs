@@ -351,6 +351,9 @@ pub(crate) struct Waiter {
     /// The length of a window, for each time that it had capacity while another limit blocked the waiter.
     #[serde(rename = "+23 unused_windows_ms")]
     pub(in crate::limiter) unused_windows_ms: Vec<u64>,
+    /// Whether it has no position under the limits that do not block it. That ends when it first has capacity.
+    #[serde(rename = "+23 has_one_position")]
+    pub(in crate::limiter) has_one_position: bool,
 }
 
 impl Waiter {
@@ -367,6 +370,7 @@ impl Waiter {
             loans: 0,
             starves_since_ms: None,
             unused_windows_ms: Vec::new(),
+            has_one_position: false,
         }
     }
 

@@ -26,7 +26,10 @@ shift_fields! {
         costs, charged,
     }
     HoldCharge { windows, at_ms: log_time, at }
-    Waiter { id, key_values, amount: count, kind, lines: not_moved, costs, loans, starves_since_ms: log_time, unused_windows_ms: duration }
+    Waiter {
+        id, key_values, amount: count, kind, lines: not_moved, costs, loans, starves_since_ms: log_time,
+        unused_windows_ms: duration, has_one_position,
+    }
 }
 
 impl Shift for WaiterKind {

@@ -1,5 +1,7 @@
 //! When a request that limits have denied, and that does not wait long, reserves capacity. [`super::polls`] explains why, and what becomes of it.
 
+use willow_model::Id;
+
 use super::{
     blocked_lists::{awaited_by, first_wanted},
     overtaking::{COMPARISON_ROWS, move_if_blocked_beside},
@@ -19,9 +21,11 @@ use crate::{
 };
 
 /// A limit has denied a channel to a request that has just come.
-pub(super) fn note_denied(queues: &Queues, (slot, amount): (Slot<Channel>, u64), picker: &mut Picker<'_>) {
-    let passed_by = queues.channel_row(slot).limit_history.as_ref().and_then(|history| history.passed_by);
-    picker.denied.push(DeniedChannel { slot, passed_by, amount });
+pub(super) fn note_denied(queues: &Queues, slot: Slot<Channel>, (bucket, amount): (Id, u64), picker: &mut Picker<'_>) {
+    let passed_by =
+        queues.channel_row(slot).limit_history.as_ref().filter(|it| it.bucket == bucket).and_then(|it| it.passed_by);
+    let has_waited = awaited_by(queues.channel_row(slot)) == Some(bucket);
+    picker.denied.push(DeniedChannel { slot, passed_by, has_waited, amount });
 }
 
 /// A request has got so many items. Unless it waits long now, it can reserve in one bucket for each item that is missing, and at least in one.
@@ -39,8 +43,9 @@ pub(super) fn reserve_for_poll(
         return;
     }
     denied.retain(|it| queues.channels.get(it.slot).is_some());
-    denied.sort_by_key(|it| !it.is_passed_by_lighter());
-    let outer = cx.work.start_own(COMPARISON_ROWS);
+    denied.sort_by_key(|it| (!it.is_passed_by_lighter(), !it.has_waited));
+    // Many channels may have to move to other limits first, and the next poll is far off.
+    let outer = cx.work.start_own(COMPARISON_ROWS.max(cx.work.left() / 2));
     reserve_for_denied(queues, (&denied, missing.max(1)), picker, limiter, cx);
     cx.work.end_own(outer);
 }
@@ -91,6 +96,9 @@ fn first_passed(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Option<Slot<Channel>> {
+    if !denied.has_waited {
+        return Some(denied.slot);
+    }
     // Its partition may have no loan for any limit yet. If it moved now, it would not ask for them in the order of its limits.
     let awaits_loan = denied.passed_by.is_none() && limiter.is_borrowed(bucket.id);
     let mut denied = rank_of(queues, denied.slot).map(|_| denied.slot);

@@ -92,6 +92,8 @@ pub(super) struct DeniedChannel {
     pub(super) slot: Slot<Channel>,
     /// See [`crate::queue::state::rows::LimitHistory::passed_by`].
     pub(super) passed_by: Option<u64>,
+    /// Whether it has waited for that limit before. Otherwise, nothing says that other work has got any capacity.
+    pub(super) has_waited: bool,
     /// What it needs of that limit.
     pub(super) amount: u64,
 }

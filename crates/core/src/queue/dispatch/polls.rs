@@ -88,8 +88,10 @@ pub(super) fn passed_channel(
 
 /// Lets the next poll that wants a channel try it, because work of this amount has passed it.
 pub(super) fn show_to_polls(queues: &mut Queues, slot: Slot<Channel>, amount: u64, limiter: &mut Limiter) {
-    if matches!(queues.channel_row(slot).blocked_by, Some(BlockedBy::Limit { .. })) {
-        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.passed_by = Some(amount));
+    if let Some(BlockedBy::Limit { bucket, .. }) = queues.channel_row(slot).blocked_by {
+        queues
+            .waiting_claims
+            .update(&mut queues.channels, slot, |it| (it.bucket, it.passed_by) = (bucket, Some(amount)));
         queues.unblock_channel(slot, limiter);
     }
 }

@@ -299,11 +299,11 @@ fn try_channel(
         let contested = reserve_for_heavier(queues, channel, picker, limiter, cx);
         claim_capacity(queues, channel, limiter, cx).inspect(|_| note_turn(queues, channel, contested, picker, cx))
     };
-    if let Err(BlockedBy::Limit { weight, .. }) = claimed
+    if let Err(BlockedBy::Limit { bucket, weight }) = claimed
         && entrant.asker == Asker::Newcomer
         && cx.has(Feature::BestItemFirst)
     {
-        note_denied(queues, (channel, weight), picker);
+        note_denied(queues, channel, (bucket, weight), picker);
     }
     match claimed {
         Ok((counter, windows)) => return Claim::Granted(counter, windows, list),

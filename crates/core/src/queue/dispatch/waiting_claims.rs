@@ -362,7 +362,7 @@ fn count_change(queues: &mut Queues, slot: Slot<Channel>, bucket: Id) -> bool {
     changes >= LIMIT_CHANGES_MIN
 }
 
-/// Lets the claim of a channel that this bucket blocks wait in the wait queues of all its limits.
+/// Lets the claim of a channel that this bucket blocks wait in the Limiter.
 pub(super) fn join_wait_queue(
     queues: &mut Queues,
     slot: Slot<Channel>,
@@ -387,7 +387,12 @@ pub(super) fn join_wait_queue_at(
     }
     let position = queues.channel_row(slot).limit_history.as_ref().and_then(|history| history.position);
     let waiter = position.filter(|old| !queues.waiting_claims.cancelled.contains(old)).unwrap_or(waiter);
-    limiter.wait_to_claim(waiter, &queues.counter_of(slot), &queues.demand_of(slot), cx);
+    let history = queues.channel_row(slot).limit_history.as_ref();
+    if history.is_some_and(|it| it.changes >= LIMIT_CHANGES_MIN) || !cx.has(Feature::BestItemFirst) {
+        limiter.wait_to_claim(waiter, &queues.counter_of(slot), &queues.demand_of(slot), cx);
+    } else {
+        limiter.wait_for_one_limit(waiter, &queues.counter_of(slot), &queues.demand_of(slot), cx);
+    }
     let join = |history: &mut LimitHistory| (history.waiter, history.is_unwanted) = (Some(waiter), false);
     queues.waiting_claims.change_limit_history(&mut queues.channels, slot, bucket, join);
 }

@@ -113,17 +113,21 @@ fn a_worker_that_always_finds_other_work_gets_its_limited_item() {
     }
 }
 
+/// Also if the request waits, or its search takes several entries.
+fn gets_item(bench: &mut Bench, request: &Dequeue) -> bool {
+    let reply = bench.apply(request.clone());
+    let Ok(Outcome::Waiting(waiter)) = reply else { return !deliveries_of(reply).is_empty() };
+    let at = (0..100).find_map(|_| {
+        bench.logged.pass(51);
+        bench.logged.resolved.iter().position(|(id, _)| *id == waiter)
+    });
+    !deliveries_of(bench.logged.resolved.remove(at.expect("it has timed out")).1).is_empty()
+}
+
 #[test]
 fn a_worker_that_pauses_between_short_waits_or_prefetches_gets_its_item() {
     for request in [request("polled", &Order::Priority, 50), Dequeue { is_prefetch: true, ..poll("polled") }] {
-        let asks = |bench: &mut Bench| match bench.apply(request.clone()) {
-            Ok(Outcome::Waiting(waiter)) => {
-                bench.logged.pass(51);
-                let at = bench.logged.resolved.iter().position(|(id, _)| *id == waiter).expect("it has timed out");
-                !deliveries_of(bench.logged.resolved.remove(at).1).is_empty()
-            }
-            reply => !deliveries_of(reply).is_empty(),
-        };
+        let asks = |bench: &mut Bench| gets_item(bench, &request);
         let ended = [Polled::Share, Polled::Heavy, Polled::TwoLimits]
             .map(|it| ended_until(it, Others::Wait, &Order::Priority, asks));
         assert!(ended[0] == 1 && ended[1] == 4 && ended[2] <= 12, "{request:?}: {ended:?}");
@@ -154,6 +158,56 @@ fn polled_items_that_another_limit_blocks_neither_reserve_nor_hide_others() {
     }
     assert!(started_in.is_some_and(|round| round < 30), "{started_in:?}");
     assert_eq!(running.len(), 3, "nothing is reserved");
+}
+
+#[test]
+fn thousands_of_them_delay_a_heavy_item_only_briefly() {
+    for (pattern, most_rounds) in [("customer=* kind=*", 6), ("customer=*", 40)] {
+        let mut bench = limited_to(3);
+        bench.rule("customers", pattern, 3);
+        bench
+            .apply(Increment { key_values: kv("customer=full kind=polled"), hold_ttl_ms: Some(3_600_000), ..hold(3) })
+            .expect("it has capacity");
+        add_light(&mut bench, 400);
+        let mut running = bench.take(Dequeue { max_items: 3, ..poll("light") });
+        let heavy = |keys: &str| {
+            with(item(&format!("pool=db kind=polled {keys}"), "heavy"), |it| {
+                (it.weight, it.priority) = (Some(3), Some(1))
+            })
+        };
+        for part in 0..30 {
+            bench.try_enqueue((0..100).map(|number| heavy(&format!("customer=full part={part} n={number}"))).collect());
+            assert!(bench.take(poll("polled")).is_empty());
+        }
+        bench.enqueue(heavy("customer=other"));
+        let started_in = (0..300).position(|_| {
+            running.pop().iter().for_each(|done| bench.ack(done));
+            running.extend(bench.take(Dequeue { max_items: 3, ..poll("light") }));
+            gets_item(&mut bench, &poll("polled"))
+        });
+        assert!(started_in.is_some_and(|round| round <= most_rounds), "{pattern}: {started_in:?}");
+    }
+}
+
+#[test]
+fn a_reservation_under_a_limit_that_stays_in_use_keeps_no_other_limit_idle() {
+    let mut bench = limited_to(3);
+    bench.rule("customers", "customer=*", 3);
+    let lasting = || Increment { key_values: kv("customer=a"), hold_ttl_ms: Some(3_600_000), ..hold(1) };
+    bench.enqueue(with(item("pool=db customer=a kind=polled", "heavy"), |it| it.weight = Some(3)));
+    for _ in 0..2 {
+        bench.apply(lasting()).expect("it has capacity");
+        assert!(bench.take(poll("polled")).is_empty());
+    }
+    bench.apply(lasting()).expect_err("the rest is reserved");
+    add_light(&mut bench, 300);
+    for round in 0..300 {
+        let [light] = &bench.take(poll("light"))[..] else { panic!("idle in round {round}") };
+        bench.ack(light);
+        assert!(bench.take(poll("polled")).is_empty());
+        bench.logged.pass(100);
+    }
+    check_replay_and_restore(&mut bench.logged, 6);
 }
 
 #[test]
