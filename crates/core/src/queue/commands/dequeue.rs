@@ -17,7 +17,7 @@ use crate::{
             background_search::{SEARCH_MS, extend_sweep, is_searching, search_in_background},
             batches::{give_items, reply_with_batch},
             consumers::{link_consumer, remove_consumer, return_later},
-            lapsed_claims::{forget_polls, keep_wanted_claims},
+            lapsed_claims::keep_wanted_claims,
             serve::{serve_consumers, serve_returned},
             take_items::{TakeRequest, Taken, take_items},
         },
@@ -78,9 +78,6 @@ impl Dequeue {
             return Ok(Outcome::Dequeued(taken.items).into());
         }
         let waiter = cx.new_waiter().ok_or(Refusal::TooManyWaiters)?;
-        if self.waits_long() && taken.items.is_empty() {
-            forget_polls(queues, queue, &self, limiter, cx);
-        }
         let deadline_ms = cx.after(if self.wait_ms == 0 { SEARCH_MS } else { self.wait_ms });
         let slot = queues.consumers.insert(Consumer {
             waiter,

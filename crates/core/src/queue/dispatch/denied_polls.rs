@@ -1,4 +1,4 @@
-//! When a request that limits have denied, and that does not wait long, reserves capacity. [`super::polls`] explains why, and what becomes of it.
+//! When a request that limits have denied reserves capacity. [`super::polls`] explains why, and what becomes of it.
 
 use willow_model::Id;
 
@@ -28,7 +28,7 @@ pub(super) fn note_denied(queues: &Queues, slot: Slot<Channel>, (bucket, amount)
     picker.denied.push(DeniedChannel { slot, passed_by, has_waited, amount });
 }
 
-/// A request has got so many items. Unless it waits long now, it can reserve in one bucket for each item that is missing, and at least in one.
+/// A request has got so many items. It can reserve in one bucket for each item that is missing, and at least in one.
 pub(super) fn reserve_for_poll(
     queues: &mut Queues,
     taken: usize,
@@ -38,14 +38,21 @@ pub(super) fn reserve_for_poll(
 ) {
     let (mut denied, dequeue) = (std::mem::take(&mut picker.denied), picker.dequeue);
     let missing = dequeue.items_at_once().saturating_sub(taken);
-    let is_served = missing == 0 || taken > 0 && dequeue.batch.is_none();
-    if denied.is_empty() || !is_served && dequeue.waits_long() {
+    if denied.is_empty() {
         return;
     }
+    let goes_on_to_wait = dequeue.wait_ms > 0 && taken == 0;
     denied.retain(|it| queues.channels.get(it.slot).is_some());
     denied.sort_by_key(|it| (!it.is_passed_by_lighter(), !it.has_waited));
     // Many channels may have to move to other limits first, and the next poll is far off.
     let outer = cx.work.start_own(COMPARISON_ROWS.max(cx.work.left() / 2));
+    if goes_on_to_wait {
+        // Such a claim stays for the wait, although nothing is kept after it.
+        let (ignored, rest): (Vec<_>, _) =
+            denied.into_iter().partition(|it| claim_of(queues, it.slot).is_some() && is_ignored(queues, it.slot));
+        ignored.into_iter().for_each(|channel| count_ignored_poll(queues, channel.slot));
+        denied = rest;
+    }
     reserve_for_denied(queues, (&denied, missing.max(1)), picker, limiter, cx);
     cx.work.end_own(outer);
 }
@@ -125,7 +132,7 @@ fn lose_turn(
 ) {
     let (Some(part), Some(rank)) = (awaited_by(queues.channel_row(slot)), rank_of(queues, slot)) else { return };
     if is_ignored(queues, slot) {
-        return queues.waiting_claims.update(&mut queues.channels, slot, |history| history.ignored_polls -= 1);
+        return count_ignored_poll(queues, slot);
     }
     if picker.dequeue.is_ranked() && first_ranked(queues, (picker.queue, bucket), None, rank, cx).is_some() {
         return;
@@ -152,8 +159,14 @@ fn note_polled(queues: &mut Queues, slot: Slot<Channel>, cx: &mut Context) {
     }
     if is_ignored(queues, slot) {
         queues.waiting_claims.withdraw(&mut queues.channels, slot, history.bucket);
-        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.ignored_polls -= 1);
+        count_ignored_poll(queues, slot);
     } else {
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = true);
     }
+}
+
+fn count_ignored_poll(queues: &mut Queues, slot: Slot<Channel>) {
+    queues
+        .waiting_claims
+        .update(&mut queues.channels, slot, |it| it.ignored_polls = it.ignored_polls.saturating_sub(1));
 }

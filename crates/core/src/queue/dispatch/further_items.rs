@@ -48,11 +48,12 @@ struct BusyWorkers<'a> {
 }
 
 impl BusyWorkers<'_> {
-    fn take(&mut self, queues: &Queues, slot: Slot<Channel>, work: &mut Work) -> bool {
+    /// If a worker waits for the channel, its poll was probably the beginning of that wait.
+    fn take(&mut self, queues: &Queues, slot: Slot<Channel>, is_awaited: bool, work: &mut Work) -> bool {
         let channel = queues.channel_row(slot);
         work.spend(self.borrower.map_or(0, |picker| picker.row_cost));
         self.borrower.is_some_and(|picker| wants(&queues.channels, queues.state(picker.queue), picker, slot))
-            || is_polled(queues, slot) && self.served.insert((channel.queue, awaited_by(channel)))
+            || !is_awaited && is_polled(queues, slot) && self.served.insert((channel.queue, awaited_by(channel)))
     }
 }
 
@@ -95,7 +96,7 @@ impl<'a> FurtherItems<'a> {
         };
         if let Some((group, _)) = waiting.consumers.iter().find(has_consumer) {
             *served.entry(*group).or_default() += 1;
-        } else if !is_first || !self.busy.as_mut()?.take(queues, channel, work) {
+        } else if !is_first || !self.busy.as_mut()?.take(queues, channel, !waiting.consumers.is_empty(), work) {
             return None;
         }
         waiting.items.next().map(Item::demand)

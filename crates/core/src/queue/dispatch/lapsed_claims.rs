@@ -18,7 +18,7 @@ use super::{
     picker::{Picker, wants},
     polls::is_kept,
     sides::find_taker,
-    waiting_claims::{LIMIT_CHANGES_MIN, claim_of, is_crowded_out},
+    waiting_claims::{CHECK_EVERY_MS, LIMIT_CHANGES_MIN, claim_of, is_crowded_out},
 };
 use crate::{
     Context, WaiterId,
@@ -37,7 +37,11 @@ pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter,
     while let Some((slot, was_unwanted)) = queues.waiting_claims.due(&queues.channels, cx.now_ms) {
         cx.work.spend(ROW_CHANGED);
         let is_kept = is_kept(queues, slot, limiter);
-        let is_unwanted = is_kept || !has_worker(queues, slot, limiter, cx);
+        let taker = if is_kept { Taker::Nobody } else { find_taker(queues, slot, true, WaiterId(0), cx) };
+        let is_unwanted = is_kept || taker == Taker::Nobody && !awaits_borrowers(queues, slot, limiter, cx);
+        if has_waited_long(queues, taker, cx) {
+            queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = false);
+        }
         if is_unwanted && was_unwanted || is_crowded_out(queues, slot, limiter, cx) {
             lapse(queues, slot, limiter, cx);
             if is_kept {
@@ -76,10 +80,16 @@ fn check_other_limits(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Li
 }
 
 /// The worker for the work of a share may be the one that has to give the capacity back, and asks for nothing until then.
-fn has_worker(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut Context) -> bool {
-    find_taker(queues, slot, true, WaiterId(0), cx) != Taker::Nobody
-        || may_preempt(queues, slot, limiter, cx)
-            && claim_of(queues, slot).is_some_and(|claim| limiter.awaits_preempted(claim, cx.now_ms))
+fn awaits_borrowers(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &Context) -> bool {
+    may_preempt(queues, slot, limiter, cx)
+        && claim_of(queues, slot).is_some_and(|claim| limiter.awaits_preempted(claim, cx.now_ms))
+}
+
+/// Such a worker is not busy, so its request no longer counts as a poll.
+fn has_waited_long(queues: &Queues, taker: Taker, cx: &Context) -> bool {
+    let Taker::Consumer(waiter) = taker else { return false };
+    let since_ms = queues.consumers.by_key(&waiter).map(|it| it.deadline_ms.saturating_sub(it.dequeue.wait_ms));
+    since_ms.is_some_and(|since_ms| cx.now_ms.saturating_sub(since_ms) >= CHECK_EVERY_MS)
 }
 
 fn may_preempt(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &Context) -> bool {
@@ -118,19 +128,6 @@ pub(in crate::queue) fn keep_wanted_claims(
 ) {
     for slot in wanted_of(queues, queues.waiting_claims.unwanted(queue), (queue, dequeue), limiter, cx) {
         queues.waiting_claims.check_again(&mut queues.channels, slot, false, cx);
-    }
-}
-
-/// A worker begins a long wait. The capacity of the channels that it wants is no longer kept for a poll, because that was probably its own.
-pub(in crate::queue) fn forget_polls(
-    queues: &mut Queues,
-    queue: Slot<QueueRow>,
-    dequeue: &Dequeue,
-    limiter: &Limiter,
-    cx: &mut Context,
-) {
-    for slot in wanted_of(queues, queues.waiting_claims.polled(queue).collect(), (queue, dequeue), limiter, cx) {
-        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = false);
     }
 }
 

@@ -1,5 +1,5 @@
 //! Workers that poll never wait, so nothing shows that they want a channel, and capacity is gone again when they come back. A dequeue that
-//! may wait is a poll, too, if it finds other work at once, or waits so briefly that its worker may mostly pause.
+//! may wait is a poll, too, until it has waited for ten seconds: it may soon get other work, or time out, and its worker is then away.
 //!
 //! ```text
 //!  work passes a blocked channel for which no worker waits         ──► it becomes ready, so that a poll tries it
@@ -40,15 +40,6 @@ use crate::{
 
 /// The most sets of a bucket that are looked at, and the most channels of each.
 const LOOKED_AT: usize = 16;
-
-/// A shorter wait counts as a poll.
-const LONG_WAIT_MS: u64 = 10_000;
-
-impl Dequeue {
-    pub(in crate::queue) const fn waits_long(&self) -> bool {
-        self.wait_ms >= LONG_WAIT_MS
-    }
-}
 
 pub(super) fn has_waiting_worker(queues: &Queues, slot: Slot<Channel>, cx: &mut Context) -> bool {
     !takers_of(queues, slot, COMPARED_MAX, cx).is_empty()

@@ -41,7 +41,7 @@ pub(super) const LIMIT_CHANGES_MIN: u32 = 10;
 /// The channels that are owed a delivery, and that a dequeue looks at.
 const OWED_LOOKED_AT: usize = 16;
 /// How often a claim is checked for a worker. It lapses one to two times as long after the last one has left.
-const CHECK_EVERY_MS: u64 = 10_000;
+pub(super) const CHECK_EVERY_MS: u64 = 10_000;
 /// Checks are rounded up to this, so that they share entries of the log.
 const CHECK_STEP_MS: u64 = 1000;
 

@@ -21,6 +21,7 @@ use crate::support::{
 pub(super) struct Workers {
     pub(super) bench: Bench,
     waiting: BTreeMap<WaiterId, Dequeue>,
+    waiting_once: BTreeSet<WaiterId>,
     increments: BTreeSet<WaiterId>,
     pub(super) running: Vec<Delivery>,
     pub(super) starts: Vec<String>,
@@ -28,8 +29,8 @@ pub(super) struct Workers {
 
 impl Workers {
     pub(super) fn new(bench: Bench, requests: impl IntoIterator<Item = Dequeue>) -> Self {
-        let mut workers =
-            Self { bench, waiting: BTreeMap::new(), increments: BTreeSet::new(), running: vec![], starts: vec![] };
+        let (waiting, waiting_once, increments, running, starts) = Default::default();
+        let mut workers = Self { bench, waiting, waiting_once, increments, running, starts };
         requests.into_iter().for_each(|request| workers.ask(request));
         workers
     }
@@ -51,10 +52,13 @@ impl Workers {
         }
     }
 
-    /// Asks for items that are there.
-    pub(super) fn take(&mut self, request: Dequeue) {
-        let deliveries = self.bench.take(request);
-        self.start(deliveries);
+    /// Asks once. True if it waits.
+    pub(super) fn take_or_wait(&mut self, request: Dequeue) -> bool {
+        match self.bench.apply(request) {
+            Ok(Outcome::Waiting(waiter)) => return self.waiting_once.insert(waiter),
+            reply => self.start(deliveries_of(reply)),
+        }
+        false
     }
 
     /// Returns its waiter, unless it is granted at once.
@@ -80,6 +84,8 @@ impl Workers {
             if let Some(request) = self.waiting.remove(&waiter) {
                 started.extend(deliveries_of(reply));
                 served.push(request);
+            } else if self.waiting_once.remove(&waiter) {
+                started.extend(deliveries_of(reply));
             }
         }
         started.sort_by_key(|delivery| delivery.token.revision);

@@ -71,6 +71,8 @@ struct Scenario {
     polling: Option<usize>,
     /// Whether they would wait, but always find an item that is under no limit.
     is_busy: bool,
+    /// Whether that item comes only after they have begun to wait.
+    waits_briefly: bool,
     /// Whether the items that are only under the first limit need a hold under the second one to end.
     has_nested_holds: bool,
 }
@@ -132,6 +134,7 @@ impl Scenario {
             workers,
             polling,
             is_busy,
+            waits_briefly: draw(2) == 0,
             has_nested_holds,
         }
     }
@@ -305,8 +308,12 @@ impl Run<'_> {
         if let Some(pool) = scenario.polling {
             let request = scenario.request(pool);
             if scenario.is_busy {
-                self.add_free(pool, &scenario.pools[pool]);
-                self.workers.take(Dequeue { max_items: 1, wait_ms: 60_000, ..request });
+                if !scenario.waits_briefly {
+                    self.add_free(pool, &scenario.pools[pool]);
+                }
+                if self.workers.take_or_wait(Dequeue { max_items: 1, wait_ms: 60_000, ..request }) {
+                    self.add_free(pool, &scenario.pools[pool]);
+                }
             } else {
                 self.workers.poll(&request);
             }

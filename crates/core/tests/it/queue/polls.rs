@@ -113,6 +113,24 @@ fn a_worker_that_always_finds_other_work_gets_its_limited_item() {
     }
 }
 
+#[test]
+fn a_worker_whose_long_waits_soon_end_with_other_work_gets_its_limited_item() {
+    let asks = |bench: &mut Bench| {
+        let reply = bench.apply(request("polled", &Order::Priority, 60_000));
+        let Ok(Outcome::Waiting(waiter)) = reply else { return !deliveries_of(reply).is_empty() };
+        bench.logged.pass(30);
+        bench.enqueue(item("kind=polled tenant=free", "free"));
+        let at = bench.logged.resolved.iter().position(|(id, _)| *id == waiter).expect("it is served");
+        let deliveries = deliveries_of(bench.logged.resolved.remove(at).1);
+        data(&deliveries[0]) == "polled"
+    };
+    for others in [Others::Wait, Others::Poll] {
+        let ended =
+            [Polled::Share, Polled::Heavy, Polled::TwoLimits].map(|it| ended_until(it, others, &Order::Priority, asks));
+        assert!(ended[0] == 1 && ended[1] == 4 && ended[2] <= 12, "{others:?}: {ended:?}");
+    }
+}
+
 /// Also if the request waits, or its search takes several entries.
 fn gets_item(bench: &mut Bench, request: &Dequeue) -> bool {
     let reply = bench.apply(request.clone());
@@ -311,7 +329,7 @@ fn a_worker_that_comes_too_rarely_keeps_capacity_idle_after_one_request_in_eleve
 }
 
 #[test]
-fn nothing_is_kept_for_a_worker_that_has_waited_after_its_poll() {
+fn nothing_is_kept_for_a_worker_that_has_waited_for_ten_seconds() {
     let mut bench = limited_to(1);
     add_share(&mut bench, "kind=own");
     add_light(&mut bench, 2);
@@ -319,6 +337,7 @@ fn nothing_is_kept_for_a_worker_that_has_waited_after_its_poll() {
     bench.enqueue(item("pool=db kind=own", "own"));
     assert!(bench.take(poll("own")).is_empty());
     bench.wait(request("own", &Order::Priority, 60_000));
+    (0..11).for_each(|_| bench.logged.pass(1000));
     bench.cancel();
     bench.ack(&running[0]);
     assert_eq!(bench.take(poll("light")).len(), 1);
