@@ -260,6 +260,8 @@ pub enum Bug {
     NothingKeptForPolls,
     /// Partitions: a waiter loses the loan of one global limit whenever it waits for that of another.
     LoansNeverMeet,
+    /// Partitions: after a change of any rule, the lender does not know whose turn it is.
+    LenderForgetsTurns,
 }
 
 impl Bug {

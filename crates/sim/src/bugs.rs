@@ -147,6 +147,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::OldestWorkerTakesCapacity
         | Bug::NothingKeptForPolls
         | Bug::LoansNeverMeet
+        | Bug::LenderForgetsTurns
         | Bug::LearnerPromotedEarly => &[],
     }
 }

@@ -88,6 +88,15 @@ pub struct Definition {
     pub number: u64,
     pub(crate) revision: Revision,
     pub(crate) command: Command,
+    /// Whether it changes a limit that is not global. The home decides, because the partitions may have different log versions.
+    #[serde(rename = "+23 keeps_loans")]
+    pub(crate) keeps_loans: bool,
+}
+
+impl Definition {
+    pub(crate) const fn voids_loans(&self) -> bool {
+        matches!(self.command, Command::Limit(_)) && !self.keeps_loans
+    }
 }
 
 /// One step of scaling: some values move from one partition to another, while both are paused.
@@ -395,7 +404,7 @@ mod tests {
     #[test]
     fn a_definition_frees_space_if_its_command_does() {
         let frees_space = |command: Command| {
-            let definition = Definition { number: 1, revision: Revision(1), command };
+            let definition = Definition { number: 1, revision: Revision(1), command, keeps_loans: false };
             Command::from(PartitionCommand::Define(definition.into())).frees_space()
         };
         assert!(frees_space(queue::DeleteQueue { queue: Selector::Name("jobs".into()), if_match: None }.into()));

@@ -77,6 +77,22 @@ impl Limiter {
         check_rule(&rule.name, &rule.key_values, (mode, rule.flow.with(change.unwrap_or_default())), has_shares, key)
     }
 
+    /// Whether a definition changes only a rule that has the partition key, and so no global limit.
+    pub(crate) fn is_local_definition(&self, command: &Command, key: &Key) -> bool {
+        let rule = match command {
+            Command::CreateRule(it) => return it.key_values.get_encoded(key).is_some(),
+            // A successor gets their usage, and may be global.
+            Command::UpdateRule(it) if it.successor.is_none() => &it.rule,
+            Command::DeleteRule(it) if it.successor.is_none() => &it.rule,
+            Command::CreateOverride(it) => &it.rule,
+            Command::UpdateOverride(it) => &it.rule,
+            Command::DeleteOverride(it) => &it.rule,
+            Command::ResetRule(it) => &it.rule,
+            _ => return false,
+        };
+        self.rule_set.find_rule(rule).is_some_and(|rule| self.rule_set.rule(rule).key_values.get_encoded(key).is_some())
+    }
+
     /// Whether some rule lacks this key. With very many rules, this is assumed.
     pub(crate) fn may_have_rule_without(&self, key: &Key) -> bool {
         let rules = &self.rule_set.rules;

@@ -36,7 +36,7 @@ pub(crate) struct Partition {
     owns: Owners<bool>,
     /// That of the last transfer that it has completed or aborted.
     pub(crate) epoch: u64,
-    /// The number of the last definition that it has applied, and of the last one that changed a limit.
+    /// The number of the last definition that it has applied, and of the last one that voided the loans.
     pub(crate) defined: u64,
     pub(crate) limits_defined: u64,
     /// Set during a transfer: its epoch, and how far it is. No deadline is handled meanwhile.

@@ -229,6 +229,9 @@ impl Limiter {
     /// See [`BucketUsage::need`], and whether that is for an item. Items count only if they have a worker.
     fn loan_needed(&self, slot: Slot<Bucket>, now_ms: u64, has_worker: HasWorker<'_>) -> Option<(u64, bool)> {
         let bucket = self.buckets.get(slot);
+        if let Some(kept) = self.kept_without_loan(bucket, now_ms) {
+            return Some((kept, true));
+        }
         let is_item = |(_, waiter): (WaiterId, Slot<Waiter>)| is_of_items(&self.waiter(waiter).key_values);
         let for_item = self.first_in_line(bucket, true).is_none_or(is_item);
         let passing = || {
@@ -238,6 +241,14 @@ impl Limiter {
         };
         let first = self.need_of_first(bucket, for_item, now_ms, has_worker);
         first.map(|need| (need, for_item)).or_else(|| Some((passing()?, false)))
+    }
+
+    /// What is kept for polls, if the loan that covered it is void or was recalled.
+    fn kept_without_loan(&self, bucket: &Bucket, now_ms: u64) -> Option<u64> {
+        let kept = Some(clamp(bucket.line.as_ref()?.kept.kept_from(NEWCOMER).0)).filter(|kept| *kept > 0)?;
+        let loan = self.loan(&self.global_bucket(bucket.limit, &bucket.values));
+        let is_covered = self.used_in(bucket, now_ms) + u128::from(kept) <= loan.into();
+        (!is_covered && self.rule_set.terms(bucket.limit).could_fit(kept)).then_some(kept)
     }
 
     fn increment_need(&self, bucket: &Bucket, protected: Option<u64>) -> Option<u64> {

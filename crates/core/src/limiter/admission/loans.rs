@@ -96,7 +96,7 @@ pub(in crate::limiter) struct Borrower {
     generation: u64,
     /// The latest [`SetLoans::fence`].
     fence: (u64, u64),
-    /// The number of the last definition that changed a limit.
+    /// The number of the last definition that voided the loans.
     limits_defined: u64,
 }
 
@@ -355,7 +355,7 @@ impl Limiter {
         clamp(self.begun(limit, values, now_ms).or_else(counted).unwrap_or(0))
     }
 
-    /// The number of the last definition that changed a limit. `None` while a new limit does not count all usage yet.
+    /// The number of the last definition that voided the loans. `None` while a new limit does not count all usage yet.
     pub(super) fn limits_defined(&self) -> Option<u64> {
         self.borrower.only().filter(|_| self.rule_set.changing == 0).map(|borrower| borrower.limits_defined)
     }

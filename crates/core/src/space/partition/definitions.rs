@@ -3,7 +3,7 @@
 use willow_model::Revision;
 
 use crate::{
-    Command, Outcome, Refusal, Reply, Space,
+    Command, Feature, Outcome, Refusal, Reply, Space,
     command::partition::Definition,
     limits, queue,
     types::partition::{PartitionError, PartitionOutcome},
@@ -33,8 +33,10 @@ impl Space {
             return Err(PartitionError::Paused.into());
         }
         let (number, revision) = (self.as_partition()?.defined + 1, Revision(self.cx.revision + 1));
+        let keeps_loans = self.cx.has(Feature::BestItemFirst)
+            && matches!(&command, Command::Limit(command) if self.limiter.is_local_definition(command, &state.map.key));
         let outcome = self.apply(command.clone())?;
-        let definition = Definition { number, revision, command: command.without_if_match() };
+        let definition = Definition { number, revision, command: command.without_if_match(), keeps_loans };
         self.note_defined(&definition);
         self.home.definitions.insert(definition);
         Ok(outcome)
@@ -51,7 +53,7 @@ impl Space {
             if self.is_paused() || self.world().is_counting() {
                 return unfinished;
             }
-            if matches!(definition.command, Command::Limit(_)) {
+            if definition.voids_loans() {
                 // Also beforehand, because the change serves waiters at once.
                 self.void_loans();
             }
@@ -75,7 +77,7 @@ impl Space {
 
     fn note_defined(&mut self, definition: &Definition) {
         self.partition_mut().defined = definition.number;
-        if matches!(definition.command, Command::Limit(_)) {
+        if definition.voids_loans() {
             self.partition_mut().limits_defined = definition.number;
             self.void_loans();
         }

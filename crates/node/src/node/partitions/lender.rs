@@ -73,6 +73,8 @@ struct Account {
     report: Option<LoanReport>,
     /// For each bucket: the last report, raised by the loans since, and the last grant.
     buckets: BTreeMap<GlobalBucket, (BucketUsage, Grant)>,
+    /// The grants of buckets whose reports were forgotten. Without them, it would go ahead of the partitions that wait for their turn.
+    earlier_grants: BTreeMap<GlobalBucket, Grant>,
     /// For its next exchange.
     new_loans: Vec<(GlobalBucket, Option<Id>, Loan)>,
 }
@@ -148,10 +150,12 @@ impl Lender {
             (self.fence, self.accounts) = ((ticket, 0), Vec::new());
         }
         if !self.accounts.iter().map(|it| it.agreement.partition).eq(all(map)) {
-            let key = |partition: MappedPartition| (partition.space, partition.epoch);
-            let mut old: BTreeMap<_, _> = self.accounts.drain(..).map(|it| (key(it.agreement.partition), it)).collect();
-            self.accounts =
-                all(map).into_iter().map(|it| old.remove(&key(it)).unwrap_or_else(|| Account::new(it))).collect();
+            let mut old: BTreeMap<_, _> =
+                self.accounts.drain(..).map(|it| (it.agreement.partition.space, it)).collect();
+            let account = |it: MappedPartition| {
+                old.remove(&it.space).map_or_else(|| Account::new(it), |old| old.continued_as(it))
+            };
+            self.accounts = all(map).into_iter().map(account).collect();
             self.changed_ms = router.now_ms();
         }
         Ok(())
@@ -260,8 +264,28 @@ impl Account {
             is_current: false,
             report: None,
             buckets: BTreeMap::new(),
+            earlier_grants: BTreeMap::new(),
             new_loans: Vec::new(),
         }
+    }
+
+    /// The same account if the partition still has the same values. Otherwise, only its turns are left.
+    fn continued_as(mut self, partition: MappedPartition) -> Self {
+        if self.agreement.partition == partition {
+            return self;
+        }
+        self.forget_reports(true);
+        Self { earlier_grants: self.earlier_grants, ..Self::new(partition) }
+    }
+
+    /// A loan that has become void before it was used costs no turn.
+    fn forget_reports(&mut self, are_loans_void: bool) {
+        if self.earlier_grants.len() > limits::LOANS {
+            self.earlier_grants.clear();
+        }
+        let grants = std::mem::take(&mut self.buckets).into_iter().map(|(bucket, (_, grant))| (bucket, grant));
+        let counts = |grant: &Grant| !(are_loans_void && grant.is_unused || bugs::is_on(Bug::LenderForgetsTurns));
+        self.earlier_grants.extend(grants.filter(|(_, grant)| counts(grant)));
     }
 
     /// `None` if its usage of the bucket is unknown, or it has other limits.
@@ -351,7 +375,7 @@ impl Account {
         let Ok(Some(mut report)) = report else { return };
         let (limits_defined, after) = self.report.take().map(|old| (old.limits_defined, old.next)).unwrap_or_default();
         if report.limits_defined != limits_defined || self.buckets.len() > limits::LOANS {
-            self.buckets.clear();
+            self.forget_reports(report.limits_defined != limits_defined);
         }
         // Buckets that no round asks about would keep their old usage for ever.
         if let Some(ceilings) = self.agreement.ceilings.as_ref().filter(|new| old.ceilings.as_ref() != Some(*new)) {
@@ -361,7 +385,8 @@ impl Account {
             }
         }
         for (bucket, usage) in buckets.into_iter().zip(std::mem::take(&mut report.usage)) {
-            let (known, grant) = self.buckets.entry(bucket).or_default();
+            let earlier = self.earlier_grants.remove(&bucket).unwrap_or_default();
+            let (known, grant) = self.buckets.entry(bucket).or_insert((usage, earlier));
             grant.is_unused &= usage.used <= known.used && usage.used < usage.loan;
             *known = usage;
         }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use willow_core::chain::GetItemChain;
-use willow_core::limiter::{self, Blocking, ExplainLimits, Increment, Limit};
+use willow_core::limiter::{
+    self, Blocking, CreateOverride, CreateRule, DeleteRule, ExplainLimits, GetLoans, Increment, Limit, Selector,
+};
 use willow_core::partition::PlanChange;
 use willow_core::queue::{self, Dequeue, Enqueue};
 use willow_core::{Outcome, Refusal, RequestId};
@@ -55,6 +57,32 @@ fn failure_94_nothing_is_reserved_for_an_item_that_no_worker_waits_for() {
         };
         // This worker waits in the same partition, but for other items.
         join(request, shop.run(only(r#"kind = "other""#, 4_000))).await.0
+    });
+}
+
+#[test]
+fn only_changes_of_global_rules_void_loans() {
+    catches(&[], || async {
+        let (_cluster, shop) = with_heavy_item().await;
+        let generation = async || shop.read(GetLoans::default()).await.generation;
+        let override_of = |rule, keys| CreateOverride {
+            rule: Selector::Name(rule),
+            name: "more".into(),
+            key_values: key_values(keys),
+            limit: Limit::At(9),
+            guarantee: None,
+            anchor: None,
+        };
+        let before = generation().await;
+        shop.run(CreateRule { name: "own".into(), key_values: key_values("tenant=t1"), ..global(Limit::At(1)) }).await;
+        shop.run(override_of("own".into(), "tenant=t1 kind=light")).await;
+        shop.run(DeleteRule { rule: Selector::Name("own".into()), if_match: None, successor: None }).await;
+        assert_eq!(generation().await, before);
+        shop.run(Increment { amount: 4, ..hold(0, 0) }).await;
+        assert_eq!(denial(shop.try_run(hold(1, 0)).await).used, 4);
+        // The usage of this tenant leaves the global bucket.
+        shop.run(override_of(global(Limit::At(4)).name, "pool=all tenant=t1")).await;
+        generation().await > before
     });
 }
 

@@ -7,7 +7,7 @@ use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use willow_core::Outcome;
-use willow_core::limiter::{CreateRule, Increment, Limit};
+use willow_core::limiter::{CreateRule, DeleteRule, Increment, Limit, Selector};
 use willow_core::queue::{Delivery, Dequeue, Enqueue, NewItem, Order};
 use willow_model::bugs::Bug;
 
@@ -47,6 +47,8 @@ enum Event {
     Nothing,
     Move,
     LenderCrashes,
+    /// Another global rule is created or deleted every 700 ms, which voids all loans.
+    RulesChange,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +70,10 @@ enum Asker {
     },
     /// It always finds an item that no limit concerns.
     IsBusy {
+        every_ms: u64,
+    },
+    /// It would wait long, but soon gets such an item in another partition.
+    WaitsBriefly {
         every_ms: u64,
     },
     Hold,
@@ -92,7 +98,8 @@ impl Load {
         }
         let random = &mut StdRng::seed_from_u64(seed);
         let every_ms = pick(random, &[300, 2_000, 9_000]);
-        let asker = pick(random, &[Asker::Waits, Asker::Polls { every_ms }, Asker::IsBusy { every_ms }, Asker::Hold]);
+        let (polls, is_busy) = (Asker::Polls { every_ms }, Asker::IsBusy { every_ms });
+        let asker = pick(random, &[Asker::Waits, polls, is_busy, Asker::WaitsBriefly { every_ms }, Asker::Hold]);
         let mut pools = Vec::<Pool>::new();
         for _ in 0..pick(random, &[1, 2, 2, 3]) {
             let wait_ms = pick(random, &[0, 20_000]);
@@ -121,7 +128,7 @@ impl Load {
             names_tenant: random.random(),
             event: Some(pick(
                 random,
-                &[Event::Nothing, Event::Nothing, Event::Nothing, Event::Move, Event::LenderCrashes],
+                &[Event::Nothing, Event::Nothing, Event::RulesChange, Event::Move, Event::LenderCrashes],
             ))
             .filter(|_| random.random_ratio(3, 4)),
         }
@@ -214,6 +221,7 @@ impl Run {
         let (wait_ms, pause_ms) = match asker {
             Asker::Waits => (30_000, 1),
             Asker::Polls { every_ms } | Asker::IsBusy { every_ms } => (0, every_ms),
+            Asker::WaitsBriefly { every_ms } => (30_000, every_ms),
             Asker::Hold => {
                 let held = self.hold(&keys, weight, 3_600_000).await.unwrap();
                 job().await;
@@ -227,7 +235,13 @@ impl Run {
             if matches!(asker, Asker::IsBusy { .. }) {
                 self.enqueue((0..TENANTS).map(|tenant| format!("tenant=t{tenant} own=1")), 1).await;
             }
-            if let Some(delivery) = self.take(query, order.clone(), wait_ms).await {
+            let other_work = async {
+                if matches!(asker, Asker::WaitsBriefly { .. }) {
+                    sleep_ms(100).await;
+                    self.enqueue([format!("tenant=t{} own=1", u8::from(!names_tenant))], 1).await;
+                }
+            };
+            if let (Some(delivery), ()) = join(self.take(query, order.clone(), wait_ms), other_work).await {
                 let is_limited = delivery.key_values.get("n").is_some();
                 if is_limited {
                     job().await;
@@ -259,7 +273,9 @@ impl Run {
 async fn waited_ms(load: Load, deadline_ms: u64) -> Option<u128> {
     let mut cluster = Cluster::of(if load.event == Some(Event::LenderCrashes) { 3 } else { 1 }).await;
     let shop = Shop::create(&cluster).await;
-    for change in [resize(1)].into_iter().chain((1..TENANTS).map(isolate)).filter(|_| load.event.is_some()) {
+    // Of equal turns, that of the first partition is served first. This must not help tenant 0.
+    let isolated = (1..TENANTS).chain((load.event == Some(Event::RulesChange)).then_some(0));
+    for change in [resize(1)].into_iter().chain(isolated.map(isolate)).filter(|_| load.event.is_some()) {
         shop.change(change).await;
     }
     for (number, pool) in load.pools.iter().enumerate() {
@@ -274,8 +290,17 @@ async fn waited_ms(load: Load, deadline_ms: u64) -> Option<u128> {
         (0..count).map(move |number| run.rival(at, number.into()))
     });
     let event = async {
-        sleep_ms(7_000).await;
+        sleep_ms(if run.load.event == Some(Event::RulesChange) { 0 } else { 7_000 }).await;
         match run.load.event {
+            Some(Event::RulesChange) => loop {
+                let (name, key_values) = ("other".into(), key_values("other=1"));
+                run.shop.run(CreateRule { name, key_values, ..global(Limit::At(1)) }).await;
+                sleep_ms(700).await;
+                run.shop
+                    .run(DeleteRule { rule: Selector::Name("other".into()), if_match: None, successor: None })
+                    .await;
+                sleep_ms(700).await;
+            },
             Some(Event::Move) => drop(run.shop.change(isolate(0)).await),
             Some(Event::LenderCrashes) => {
                 let lender = cluster.leader(GroupId::DATA).unwrap();
@@ -324,7 +349,8 @@ async fn starts_within(deadline_ms: u64, pools: Vec<Pool>, asker: Asker, event: 
 
 #[test]
 fn failure_168_a_loan_lasts_until_the_next_poll() {
-    for asker in [Asker::Polls { every_ms: 2_000 }, Asker::IsBusy { every_ms: 2_000 }] {
+    let every_ms = 2_000;
+    for asker in [Asker::Polls { every_ms }, Asker::IsBusy { every_ms }, Asker::WaitsBriefly { every_ms }] {
         catches(&[Bug::NothingKeptForPolls], || starts_within(60_000, vec![items_of(1)], asker, Some(Event::Nothing)));
     }
 }
@@ -342,6 +368,14 @@ fn failure_169_holds_do_not_use_up_a_window_whenever_an_item_waits_for_a_slot() 
     for window_ms in [Some(3_000), Some(60_000)] {
         let holds = Pool { window_ms, rivals: Rivals::Holds { wait_ms: 20_000 }, ..items_of(2) };
         catches(&[Bug::LoansNeverMeet], || starts_within(1_200_000, vec![items_of(1), holds], Asker::Waits, None));
+    }
+}
+
+#[test]
+fn failure_170_a_reservation_outlasts_changes_of_other_rules() {
+    for asker in [Asker::Waits, Asker::Hold, Asker::Polls { every_ms: 9_000 }] {
+        let starts = || starts_within(60_000, vec![items_of(1)], asker, Some(Event::RulesChange));
+        catches(&[Bug::LenderForgetsTurns], starts);
     }
 }
 
