@@ -1,14 +1,17 @@
 //! When a request that limits have denied reserves capacity. [`super::polls`] explains why, and what becomes of it.
 
+use std::{cmp::Reverse, collections::BTreeMap};
+
 use willow_model::Id;
 
 use super::{
     blocked_lists::{awaited_by, first_wanted},
+    channel_order::ChannelOrder,
     overtaking::{COMPARISON_ROWS, move_if_blocked_beside},
-    picker::{DeniedChannel, Picker},
+    picker::{DeniedChannel, Picker, wants},
     polls::{has_waiting_worker, is_ignored},
     sides::{first_ranked, rank_of},
-    waiting_claims::{claim_of, join_wait_queue, note_lost_turn},
+    waiting_claims::{LIMIT_CHANGES_MIN, claim_of, join_wait_queue, note_lost_turn},
 };
 use crate::{
     Context,
@@ -20,12 +23,28 @@ use crate::{
     table::Slot,
 };
 
+/// The most claims that are compared with a request.
+const UNTRIED_MAX: usize = 16;
+
 /// A limit has denied a channel to a request that has just come.
 pub(super) fn note_denied(queues: &Queues, slot: Slot<Channel>, (bucket, amount): (Id, u64), picker: &mut Picker<'_>) {
     let passed_by =
         queues.channel_row(slot).limit_history.as_ref().filter(|it| it.bucket == bucket).and_then(|it| it.passed_by);
     let has_waited = awaited_by(queues.channel_row(slot)) == Some(bucket);
     picker.denied.push(DeniedChannel { slot, passed_by, has_waited, amount });
+}
+
+/// A request that has just come has got nothing. It is also denied the channels that it has not tried because their claims wait already.
+/// Those may stem from a worker that has waited, or from the part of a search that a job has done.
+pub(super) fn note_untried(queues: &Queues, picker: &mut Picker<'_>, cx: &mut Context) {
+    for slot in queues.waiting_claims.unpolled(picker.queue).take(UNTRIED_MAX) {
+        cx.work.spend(picker.row_cost);
+        if wants(&queues.channels, queues.state(picker.queue), picker, slot)
+            && picker.denied.iter().all(|it| it.slot != slot)
+        {
+            picker.denied.push(DeniedChannel { slot, passed_by: None, has_waited: true, amount: 0 });
+        }
+    }
 }
 
 /// A request has got so many items. It can reserve in one bucket for each item that is missing, and at least in one.
@@ -72,9 +91,10 @@ fn reserve_for_denied(
         }
         note_polled(queues, channel.slot, cx);
     }
-    // Under other orders, the first channel stays the same as long as no item of the worker starts in its turn.
+    // Under other orders, each passed channel counts its own lost turns.
     let is_sorted = picker.is_sorted();
-    let mut buckets = Vec::new();
+    let (mut buckets, witnesses) =
+        (Vec::new(), if is_sorted { witnesses_of(queues, &others) } else { BTreeMap::new() });
     for channel in others {
         cx.work.spend(1);
         let bucket =
@@ -89,9 +109,35 @@ fn reserve_for_denied(
             && !has_waiting_worker(queues, channel.slot, cx)
             && let Some(slot) = first_passed(queues, (channel, &bucket), picker, limiter, cx)
         {
-            lose_turn(queues, (slot, &bucket), is_first && channel.is_passed_by_lighter(), picker, limiter, cx);
+            let witness = bucket.parts.iter().find_map(|(part, _)| witnesses.get(part)).filter(|it| **it != slot);
+            let has_lost_enough = witness.is_some_and(|witness| count_missed_poll(queues, *witness, slot));
+            let is_at_once = has_lost_enough || is_first && channel.is_passed_by_lighter();
+            lose_turn(queues, (slot, &bucket), is_at_once, picker, limiter, cx);
         }
     }
+}
+
+/// For each bucket, the passed channel that has seen most polls fail, and of those the oldest.
+fn witnesses_of(queues: &Queues, denied: &[DeniedChannel]) -> BTreeMap<Id, Slot<Channel>> {
+    let ranked = |it: &DeniedChannel| {
+        let channel = queues.channel_row(it.slot);
+        let (entry, history) = (channel.state.pool_entry?, channel.limit_history.as_ref()?);
+        let age = Reverse(ChannelOrder::Oldest.rank(&entry, it.slot));
+        Some((history.missed_polls, age, awaited_by(channel)?, it.slot))
+    };
+    let mut passed: Vec<_> = denied.iter().filter(|it| it.passed_by.is_some()).filter_map(ranked).collect();
+    passed.sort_unstable();
+    passed.into_iter().map(|(.., bucket, slot)| (bucket, slot)).collect()
+}
+
+/// The `first` channel of an order may be a new one at each poll, and then loses only one turn. So the count is handed on. True at every tenth.
+fn count_missed_poll(queues: &mut Queues, witness: Slot<Channel>, first: Slot<Channel>) -> bool {
+    let before = queues.channel_row(witness).limit_history.as_ref().map_or(0, |history| history.missed_polls);
+    let missed = (before + 1) % LIMIT_CHANGES_MIN;
+    for slot in [witness, first] {
+        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.missed_polls = missed);
+    }
+    missed == 0
 }
 
 /// The `denied` channel, or the first one in a sorted order. Those that another limit blocks move to its list, so that they neither
@@ -141,7 +187,7 @@ fn lose_turn(
     let channel = queues.channel_row(slot);
     let may_be_heavier = limiter.is_borrowed(part)
         && matches!(channel.blocked_by, Some(BlockedBy::Limit { weight: 2.., .. }))
-        && channel.limit_history.as_ref().is_some_and(|history| history.changes > 0);
+        && channel.limit_history.as_ref().is_some_and(|history| history.changes > 0 || history.missed_polls > 1);
     let may_reserve =
         (is_at_once || may_be_heavier) && claim_of(queues, slot).is_none() && queues.waiting_claims.has_room_in_turn();
     if note_lost_turn(queues, slot, part) || may_reserve {

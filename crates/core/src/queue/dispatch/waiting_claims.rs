@@ -59,8 +59,8 @@ pub(in crate::queue) struct WaitingClaims {
     by_check: BTreeSet<(Option<u64>, Slot<Channel>)>,
     /// Those with [`LimitHistory::is_unwanted`].
     unwanted: BTreeSet<(Slot<QueueRow>, Slot<Channel>)>,
-    /// Those with [`LimitHistory::is_polled`].
-    polled: BTreeSet<(Slot<QueueRow>, Slot<Channel>)>,
+    /// All of them, by [`LimitHistory::is_polled`].
+    by_polled: BTreeSet<(Slot<QueueRow>, bool, Slot<Channel>)>,
     /// Ready channels that have waited for a bucket, and were not tried since.
     released: BTreeSet<(Id, Slot<QueueRow>, Slot<Channel>)>,
     /// When [`Timer::Claims`] is due.
@@ -78,7 +78,7 @@ impl WaitingClaims {
             self.by_bucket.insert((history.bucket, claim));
             self.by_check.insert((history.check_ms, slot));
             self.unwanted.extend(history.is_unwanted.then_some((channel.queue, slot)));
-            self.polled.extend(history.is_polled.then_some((channel.queue, slot)));
+            self.by_polled.insert((channel.queue, history.is_polled, slot));
         }
     }
 
@@ -92,7 +92,7 @@ impl WaitingClaims {
             self.by_bucket.remove(&(history.bucket, claim));
             self.by_check.remove(&(history.check_ms, slot));
             self.unwanted.remove(&(channel.queue, slot));
-            self.polled.remove(&(channel.queue, slot));
+            self.by_polled.remove(&(channel.queue, history.is_polled, slot));
         }
     }
 
@@ -150,7 +150,11 @@ impl WaitingClaims {
     }
 
     pub(super) fn polled(&self, queue: Slot<QueueRow>) -> impl Iterator<Item = Slot<Channel>> {
-        self.polled.range((queue, Slot::MIN)..=(queue, Slot::MAX)).map(|(_, slot)| *slot)
+        self.by_polled.range((queue, true, Slot::MIN)..=(queue, true, Slot::MAX)).map(|(.., slot)| *slot)
+    }
+
+    pub(super) fn unpolled(&self, queue: Slot<QueueRow>) -> impl Iterator<Item = Slot<Channel>> {
+        self.by_polled.range((queue, false, Slot::MIN)..=(queue, false, Slot::MAX)).map(|(.., slot)| *slot)
     }
 
     pub(super) fn check_again(
@@ -280,6 +284,7 @@ impl WaitingClaims {
             is_polled: false,
             ignored_polls: 0,
             stays_listed: false,
+            missed_polls: 0,
         };
         let history = channel.limit_history.get_or_insert_with(|| Box::new(first));
         history.bucket = bucket;

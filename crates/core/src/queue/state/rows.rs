@@ -203,6 +203,9 @@ pub(in crate::queue) struct LimitHistory {
     /// Whether it returns to the list of the bucket with its next item, which has to wait for the one in flight.
     #[serde(rename = "+23 stays_listed")]
     pub(in crate::queue) stays_listed: bool,
+    /// The turns that polls have lost for the channels which were first in their order, modulo ten.
+    #[serde(rename = "+23 missed_polls")]
+    pub(in crate::queue) missed_polls: u32,
 }
 
 /// The metadata and taints of a channel.

@@ -6,6 +6,7 @@ use willow_core::{
     queue::{Dequeue, Order},
 };
 use willow_model::bugs::{self, Bug};
+use willow_query::Query;
 
 use super::contention::{Workers, add_share, add_share_of, deliveries_of, limited_to, orders};
 use crate::support::{
@@ -93,6 +94,22 @@ fn a_polled_item_starts_although_others_take_each_slot_at_once() {
     }
 }
 
+#[test]
+fn a_poll_is_served_although_its_first_channel_is_a_new_one_each_time() {
+    let newest_first = Order::By("order by n desc".parse::<Query>().expect("a query").order_by);
+    let orders = orders().into_iter().chain([newest_first]);
+    for (order, others) in orders.flat_map(|order| [Others::Wait, Others::Poll].map(|it| (order.clone(), it))) {
+        let mut number = 0;
+        let ended = ended_until(Polled::TwoLimits, others, &order, |bench| {
+            number += 1;
+            let keys = format!("pool=db kind=polled tenant=p n={number}");
+            bench.enqueue(with(item(&keys, "newer"), |it| it.priority = Some(number)));
+            !bench.take(request("polled", &order, 0)).is_empty()
+        });
+        assert!(ended <= 15, "{order:?}, {others:?}: {ended}");
+    }
+}
+
 /// Asks for one item while there is another one under no limit. True if it gets the limited one.
 fn asks_while_busy(bench: &mut Bench, request: &Dequeue) -> bool {
     bench.enqueue(item("kind=polled tenant=free", "free"));
@@ -132,7 +149,7 @@ fn a_worker_whose_long_waits_soon_end_with_other_work_gets_its_limited_item() {
 }
 
 /// Also if the request waits, or its search takes several entries.
-fn gets_item(bench: &mut Bench, request: &Dequeue) -> bool {
+pub(super) fn gets_item(bench: &mut Bench, request: &Dequeue) -> bool {
     let reply = bench.apply(request.clone());
     let Ok(Outcome::Waiting(waiter)) = reply else { return !deliveries_of(reply).is_empty() };
     let at = (0..100).find_map(|_| {

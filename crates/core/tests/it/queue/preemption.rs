@@ -6,7 +6,10 @@ use willow_core::{
     queue::{self, Delivery, Dequeue, Extend},
 };
 
-use super::contention::{add_share_of, limited_to};
+use super::{
+    contention::{add_share_of, limited_to, orders},
+    polls::gets_item,
+};
 use crate::support::{
     check_replay_and_restore, kv, pattern,
     queue::{Bench, config, dequeue, item, of, q, with},
@@ -105,6 +108,36 @@ fn one_is_preempted_for_each_item_that_a_worker_polls_for() {
         assert_eq!(bench.take(request(OWNER, 1, 0)).len(), 1);
         assert!(preempted(&mut bench, &running).is_empty());
     }
+}
+
+#[test]
+fn a_worker_that_polls_gets_the_whole_guarantee_in_any_order() {
+    for (order, channels) in orders().into_iter().flat_map(|order| [9, 200].map(|it| (order.clone(), it))) {
+        let mut bench = limited_to(10);
+        let mut running = lend(&mut bench, BORROWER);
+        add_own(&mut bench, "", channels, channels);
+        let mut started = 0;
+        for _ in 0..14 {
+            started += usize::from(gets_item(&mut bench, &Dequeue { order: order.clone(), ..request(OWNER, 1, 0) }));
+            for delivery in preempted(&mut bench, &running) {
+                bench.release(&delivery);
+                running.retain(|it| it.item != delivery.item);
+            }
+        }
+        assert_eq!((started, running.len()), (6, 4), "{order:?}, {channels} channels");
+    }
+}
+
+#[test]
+fn a_poll_takes_over_the_claims_of_a_worker_that_has_left() {
+    let mut bench = limited_to(10);
+    let running = lend(&mut bench, BORROWER);
+    add_own(&mut bench, "", 9, 9);
+    bench.wait(request(OWNER, 1, 12_000));
+    pass_seconds(&mut bench, 13);
+    assert!(preempted(&mut bench, &running).is_empty());
+    assert!(bench.take(request(OWNER, 1, 0)).is_empty());
+    assert_eq!(preempted(&mut bench, &running).len(), 1);
 }
 
 #[test]
