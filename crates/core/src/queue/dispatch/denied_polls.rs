@@ -117,23 +117,25 @@ fn reserve_for_denied(
     }
 }
 
-/// For each bucket, the passed channel that has seen most polls fail, and of those the oldest.
+/// For each bucket, the channel that shows best how often other work has got the capacity: it has the highest count, or is the oldest.
 fn witnesses_of(queues: &Queues, denied: &[DeniedChannel]) -> BTreeMap<Id, Slot<Channel>> {
     let ranked = |it: &DeniedChannel| {
         let channel = queues.channel_row(it.slot);
-        let (entry, history) = (channel.state.pool_entry?, channel.limit_history.as_ref()?);
-        let age = Reverse(ChannelOrder::Oldest.rank(&entry, it.slot));
-        Some((history.missed_polls, age, awaited_by(channel)?, it.slot))
+        let age = Reverse(ChannelOrder::Oldest.rank(&channel.state.pool_entry?, it.slot));
+        Some((missed_polls(channel), age, awaited_by(channel)?, it.slot))
     };
-    let mut passed: Vec<_> = denied.iter().filter(|it| it.passed_by.is_some()).filter_map(ranked).collect();
+    let mut passed: Vec<_> = denied.iter().filter(|it| it.has_waited).filter_map(ranked).collect();
     passed.sort_unstable();
     passed.into_iter().map(|(.., bucket, slot)| (bucket, slot)).collect()
 }
 
+fn missed_polls(channel: &Channel) -> u32 {
+    channel.limit_history.as_ref().map_or(0, |history| history.missed_polls)
+}
+
 /// The `first` channel of an order may be a new one at each poll, and then loses only one turn. So the count is handed on. True at every tenth.
 fn count_missed_poll(queues: &mut Queues, witness: Slot<Channel>, first: Slot<Channel>) -> bool {
-    let before = queues.channel_row(witness).limit_history.as_ref().map_or(0, |history| history.missed_polls);
-    let missed = (before + 1) % LIMIT_CHANGES_MIN;
+    let missed = (missed_polls(queues.channel_row(witness)) + 1) % LIMIT_CHANGES_MIN;
     for slot in [witness, first] {
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.missed_polls = missed);
     }

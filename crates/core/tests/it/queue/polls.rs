@@ -106,7 +106,7 @@ fn a_poll_is_served_although_its_first_channel_is_a_new_one_each_time() {
             bench.enqueue(with(item(&keys, "newer"), |it| it.priority = Some(number)));
             !bench.take(request("polled", &order, 0)).is_empty()
         });
-        assert!(ended <= 15, "{order:?}, {others:?}: {ended}");
+        assert!(ended <= if order == Order::Random { 15 } else { 12 }, "{order:?}, {others:?}: {ended}");
     }
 }
 

@@ -209,7 +209,7 @@ fn holds_do_not_starve_a_heavy_item() {
 fn a_busy_worker_finds_the_partition_that_keeps_capacity_for_it() {
     catches(&[], || async {
         let (_cluster, shop) = &partitioned(1, 8).await;
-        shop.run(limiter::CreateRule { key_values: key_values("tenant=t0"), ..global(Limit::At(2)) }).await;
+        shop.run(CreateRule { key_values: key_values("tenant=t0"), ..global(Limit::At(2)) }).await;
         let mut items = enqueue((0..400).map(|number| (number % 40, 10 * number + 1)));
         (items.items[0].options.weight, items.items[0].options.priority) = (Some(2), Some(1));
         items.items[0].key_values = key_values("tenant=t0 kind=heavy");
