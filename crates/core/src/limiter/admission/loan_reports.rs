@@ -185,7 +185,7 @@ impl Limiter {
             is_need_of_item: has_details && need.is_some_and(|(_, for_item)| for_item),
             increment_need: local
                 .and_then(|it| self.increment_need(it, None))
-                .or(requested.filter(|_| has_details))
+                .or_else(|| requested.filter(|_| has_details))
                 .unwrap_or(0),
             terms,
             kept: kept.min(loan.saturating_sub(used)),

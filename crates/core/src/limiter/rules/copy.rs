@@ -47,14 +47,7 @@ impl RuleCopy {
     pub(crate) fn add(&mut self, to: &mut Limiter, table: u8, row: EncodedRow<'_>) -> Result<(), table::Error> {
         match table {
             tables::RULES => {
-                let rule = |rule: Rule| {
-                    // Its counters are counted anew. So it is complete at once.
-                    let is_kept = !is_ending(rule.stage) && can_count(&rule.key_values, &self.queue);
-                    let (stage, caller, recheck, succession) = (Stage::Active, None, None, None);
-                    let inheritance = rule.inheritance.as_ref().map(|it| it.restarted());
-                    is_kept.then_some(Rule { inheritance, stage, caller, recheck, succession, ..rule })
-                };
-                let copied = to.rule_set.rules.add_copy(row, rule)?;
+                let copied = to.rule_set.rules.add_copy(row, |rule| self.copy_of_rule(rule))?;
                 self.rules.extend(copied.map(|copied| (Slot::of_doc(row.slot), copied)));
             }
             tables::OVERRIDES => {
@@ -120,6 +113,14 @@ impl RuleCopy {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Its counters are counted anew, so it is complete at once.
+    fn copy_of_rule(&self, rule: Rule) -> Option<Rule> {
+        let is_kept = !is_ending(rule.stage) && can_count(&rule.key_values, &self.queue);
+        let (stage, caller, recheck, succession) = (Stage::Active, None, None, None);
+        let inheritance = rule.inheritance.as_ref().map(|it| it.restarted());
+        is_kept.then_some(Rule { inheritance, stage, caller, recheck, succession, ..rule })
     }
 
     /// What has been asked back is not asked for a second time. That of other queues delays new preemptions until it is due.
