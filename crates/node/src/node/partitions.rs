@@ -30,7 +30,7 @@ mod scaling;
 mod sessions;
 mod startable;
 mod sums;
-#[cfg(test)]
+#[cfg(all(test, feature = "sim"))]
 mod tests;
 mod transfer;
 mod waits;
