@@ -30,7 +30,8 @@ mod scaling;
 mod sessions;
 mod startable;
 mod sums;
-#[cfg(all(test, feature = "sim"))]
+#[cfg(test)]
+#[cfg(feature = "sim")]
 mod tests;
 mod transfer;
 mod waits;
