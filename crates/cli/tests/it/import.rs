@@ -208,7 +208,7 @@ fn a_hold_without_a_matching_rule_is_explained() {
     ok(&server, &["rule", "create", "pr", r#"pr="7""#, "--limit", "1"]);
     for (pair, says) in [
         ("job=b", ""),
-        ("jbo=b", "no rule limits jbo=b, and none has the key jbo"),
+        ("jbo=b", "no rule that you can see limits jbo=b, and none has the key jbo"),
         ("pr=7", r#"there is one for 'pr="7"', which is a different value"#),
     ] {
         let (_, stderr) = ok(&server, &["hold", "run", pair, "--", "true"]);

@@ -183,7 +183,7 @@ pub(crate) fn is_limited(explanation: &Explanation) -> bool {
 
 /// Why no rule may apply to these key values.
 pub(crate) async fn unlimited(client: &Client, counted: &KeyValues) -> String {
-    let mut text = format!("no rule limits {counted}");
+    let mut text = format!("no rule that you can see limits {counted}");
     let keys = || counted.iter().filter_map(|(key, value)| Some((Key::new(key).ok()?, value.to_value())));
     let any = |parts: Vec<Filter>| Query { filter: Filter::or(parts), limit: 1, ..Query::default() };
     // A rule need not have all of these keys.
