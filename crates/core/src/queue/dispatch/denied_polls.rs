@@ -23,8 +23,9 @@ use crate::{
     table::Slot,
 };
 
-/// The most claims that are compared with a request.
-const UNTRIED_MAX: usize = 16;
+/// The most claims that are compared with a request, and the most that it takes over.
+const COMPARED_MAX: usize = 256;
+const TAKEN_OVER_MAX: usize = 16;
 
 /// A limit has denied a channel to a request that has just come.
 pub(super) fn note_denied(queues: &Queues, slot: Slot<Channel>, (bucket, amount): (Id, u64), picker: &mut Picker<'_>) {
@@ -34,14 +35,17 @@ pub(super) fn note_denied(queues: &Queues, slot: Slot<Channel>, (bucket, amount)
     picker.denied.push(DeniedChannel { slot, passed_by, has_waited, amount });
 }
 
-/// A request that has just come has got nothing. It is also denied the channels that it has not tried because their claims wait already.
-/// Those may stem from a worker that has waited, or from the part of a search that a job has done.
-pub(super) fn note_untried(queues: &Queues, picker: &mut Picker<'_>, cx: &mut Context) {
-    for slot in queues.waiting_claims.unpolled(picker.queue).take(UNTRIED_MAX) {
-        cx.work.spend(picker.row_cost);
-        if wants(&queues.channels, queues.state(picker.queue), picker, slot)
-            && picker.denied.iter().all(|it| it.slot != slot)
-        {
+/// A request that has just come has got nothing. It has not tried the channels whose claims wait already, for a worker that has left
+/// or for a background search. They count as denied to it, too. It begins at a drawn one, so that other workers' claims hide none for ever.
+pub(super) fn note_waiting_claims(queues: &Queues, picker: &mut Picker<'_>, cx: &mut Context) {
+    let mut claims: Vec<_> = queues.waiting_claims.unpolled(picker.queue).collect();
+    let Some(first) = picker.entropy.checked_rem(claims.len() as u64) else { return };
+    claims.rotate_left(first as usize);
+    claims.truncate(COMPARED_MAX);
+    cx.work.spend(claims.len() * picker.row_cost);
+    claims.retain(|slot| wants(&queues.channels, queues.state(picker.queue), picker, *slot));
+    for slot in claims.into_iter().take(TAKEN_OVER_MAX) {
+        if picker.denied.iter().all(|it| it.slot != slot) {
             picker.denied.push(DeniedChannel { slot, passed_by: None, has_waited: true, amount: 0 });
         }
     }
@@ -66,7 +70,7 @@ pub(super) fn reserve_for_poll(
     // Many channels may have to move to other limits first, and the next poll is far off.
     let outer = cx.work.start_own(COMPARISON_ROWS.max(cx.work.left() / 2));
     if goes_on_to_wait {
-        // Such a claim stays for the wait, although nothing is kept after it.
+        // Its polls are ignored, but its claim must not be withdrawn, because it is about to wait for it.
         let (ignored, rest): (Vec<_>, _) =
             denied.into_iter().partition(|it| claim_of(queues, it.slot).is_some() && is_ignored(queues, it.slot));
         ignored.into_iter().for_each(|channel| count_ignored_poll(queues, channel.slot));
@@ -93,8 +97,8 @@ fn reserve_for_denied(
     }
     // Under other orders, each passed channel counts its own lost turns.
     let is_sorted = picker.is_sorted();
-    let (mut buckets, witnesses) =
-        (Vec::new(), if is_sorted { witnesses_of(queues, &others) } else { BTreeMap::new() });
+    let counting = if is_sorted { counting_channels(queues, &others) } else { BTreeMap::new() };
+    let mut buckets = Vec::new();
     for channel in others {
         cx.work.spend(1);
         let bucket =
@@ -109,16 +113,16 @@ fn reserve_for_denied(
             && !has_waiting_worker(queues, channel.slot, cx)
             && let Some(slot) = first_passed(queues, (channel, &bucket), picker, limiter, cx)
         {
-            let witness = bucket.parts.iter().find_map(|(part, _)| witnesses.get(part)).filter(|it| **it != slot);
-            let has_lost_enough = witness.is_some_and(|witness| count_missed_poll(queues, *witness, slot));
+            let earlier = bucket.parts.iter().find_map(|(part, _)| counting.get(part)).filter(|it| **it != slot);
+            let has_lost_enough = earlier.is_some_and(|earlier| count_missed_poll(queues, *earlier, slot));
             let is_at_once = has_lost_enough || is_first && channel.is_passed_by_lighter();
             lose_turn(queues, (slot, &bucket), is_at_once, picker, limiter, cx);
         }
     }
 }
 
-/// For each bucket, the channel that shows best how often other work has got the capacity: it has the highest count, or is the oldest.
-fn witnesses_of(queues: &Queues, denied: &[DeniedChannel]) -> BTreeMap<Id, Slot<Channel>> {
+/// For each bucket, the channel that counts the missed polls: that with the highest count, or else the oldest.
+fn counting_channels(queues: &Queues, denied: &[DeniedChannel]) -> BTreeMap<Id, Slot<Channel>> {
     let ranked = |it: &DeniedChannel| {
         let channel = queues.channel_row(it.slot);
         let age = Reverse(ChannelOrder::Oldest.rank(&channel.state.pool_entry?, it.slot));
@@ -134,9 +138,9 @@ fn missed_polls(channel: &Channel) -> u32 {
 }
 
 /// The `first` channel of an order may be a new one at each poll, and then loses only one turn. So the count is handed on. True at every tenth.
-fn count_missed_poll(queues: &mut Queues, witness: Slot<Channel>, first: Slot<Channel>) -> bool {
-    let missed = (missed_polls(queues.channel_row(witness)) + 1) % LIMIT_CHANGES_MIN;
-    for slot in [witness, first] {
+fn count_missed_poll(queues: &mut Queues, earlier: Slot<Channel>, first: Slot<Channel>) -> bool {
+    let missed = (missed_polls(queues.channel_row(earlier)) + 1) % LIMIT_CHANGES_MIN;
+    for slot in [earlier, first] {
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.missed_polls = missed);
     }
     missed == 0
@@ -189,7 +193,7 @@ fn lose_turn(
     let channel = queues.channel_row(slot);
     let may_be_heavier = limiter.is_borrowed(part)
         && matches!(channel.blocked_by, Some(BlockedBy::Limit { weight: 2.., .. }))
-        && channel.limit_history.as_ref().is_some_and(|history| history.changes > 0 || history.missed_polls > 1);
+        && (channel.limit_history.as_ref().is_some_and(|history| history.changes > 0) || missed_polls(channel) > 1);
     let may_reserve =
         (is_at_once || may_be_heavier) && claim_of(queues, slot).is_none() && queues.waiting_claims.has_room_in_turn();
     if note_lost_turn(queues, slot, part) || may_reserve {

@@ -11,7 +11,7 @@ use super::{
     blocked_lists::awaited_by,
     crash_suspects::delay_suspect,
     denials::hold_back,
-    denied_polls::{note_denied, note_untried, reserve_for_poll},
+    denied_polls::{note_denied, note_waiting_claims, reserve_for_poll},
     fair_keys::use_fair_key,
     heavy_items::reserve_for_heavier,
     lapsed_claims::withdraw_polled_owners,
@@ -215,7 +215,7 @@ pub(in crate::queue) fn take_items(
     }
     taken.scan = picker.scan.take().map(Box::new);
     if asker == Asker::Newcomer && taken.items.is_empty() && cx.has(Feature::BestItemFirst) {
-        note_untried(queues, &mut picker, cx);
+        note_waiting_claims(queues, &mut picker, cx);
     }
     reserve_for_poll(queues, taken.items.len(), &mut picker, limiter, cx);
     if has_claimed && limiter.has_shares() && taken.items.len() == dequeue.items_at_once() {

@@ -130,7 +130,10 @@ fn a_worker_that_polls_gets_the_whole_guarantee_in_any_order() {
 
 #[test]
 fn a_poll_takes_over_the_claims_of_a_worker_that_has_left() {
-    let mut bench = limited_to(10);
+    a_poll_takes_over(limited_to(10));
+}
+
+fn a_poll_takes_over(mut bench: Bench) {
     let running = lend(&mut bench, BORROWER);
     add_own(&mut bench, "", 9, 9);
     bench.wait(request(OWNER, 1, 12_000));
@@ -138,6 +141,27 @@ fn a_poll_takes_over_the_claims_of_a_worker_that_has_left() {
     assert!(preempted(&mut bench, &running).is_empty());
     assert!(bench.take(request(OWNER, 1, 0)).is_empty());
     assert_eq!(preempted(&mut bench, &running).len(), 1);
+}
+
+#[test]
+fn the_claims_of_other_workers_do_not_hide_those_that_a_poll_takes_over() {
+    let mut bench = limited_to(10);
+    bench.rule("disk", "pool=disk", 40);
+    bench
+        .apply(CreateOverride {
+            rule: Selector::Name("disk".into()),
+            name: "other".into(),
+            key_values: pattern("team=x"),
+            limit: Limit::Unlimited,
+            guarantee: Some(40),
+            anchor: None,
+        })
+        .expect("a new share");
+    bench.try_enqueue(vec![item("pool=disk team=y", "borrowed"); 40]);
+    assert_eq!(bench.take(request(r#"team = "y""#, 40, 0)).len(), 40);
+    bench.try_enqueue((0..40).map(|n| item(&format!("pool=disk team=x n={n}"), "other")).collect());
+    bench.wait(request(r#"team = "x""#, 40, HOUR_MS));
+    a_poll_takes_over(bench);
 }
 
 #[test]
