@@ -262,6 +262,8 @@ pub enum Bug {
     LoansNeverMeet,
     /// Partitions: after a change of any rule, the lender does not know whose turn it is.
     LenderForgetsTurns,
+    /// Queue: the turns that an item has lost, and its reservation, end when it expires.
+    TurnsExpire,
 }
 
 impl Bug {

@@ -148,6 +148,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::NothingKeptForPolls
         | Bug::LoansNeverMeet
         | Bug::LenderForgetsTurns
+        | Bug::TurnsExpire
         | Bug::LearnerPromotedEarly => &[],
     }
 }

@@ -11,6 +11,7 @@ pub(super) mod contention;
 pub(super) mod crash_suspects;
 pub(super) mod denials;
 pub(super) mod denied_polls;
+pub(super) mod expired_turns;
 pub(super) mod fair_cache;
 pub(super) mod fair_keys;
 pub(super) mod fair_search;

@@ -9,6 +9,7 @@ mod costs;
 pub(crate) mod dependencies;
 mod deployments_model;
 mod drain_model;
+mod expired_turns;
 mod failures;
 mod fair;
 mod finished;

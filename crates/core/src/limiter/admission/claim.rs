@@ -196,6 +196,13 @@ impl Limiter {
         self.join_lines(slot, cx);
     }
 
+    /// Gives a waiting claim to another item. It keeps its position, and what it has gained by being overtaken.
+    pub(crate) fn move_claim(&mut self, claim: WaiterId, key_values: &KeyValues, demand: &Demand, cx: &mut Context) {
+        let Some(slot) = self.leave_lines_to_claim(claim) else { return };
+        self.rejoin_lines(slot, key_values, demand, cx);
+        self.serve_due(Vec::new(), cx);
+    }
+
     /// Removes a waiting claim, ready or not, and serves others.
     pub(crate) fn cancel_claim(&mut self, waiter: WaiterId, cx: &mut Context) {
         let Some(slot) = self.waiters.slot(&waiter) else { return };

@@ -146,6 +146,13 @@ impl Limiter {
         WholeBucket { id, parts: parts.collect(), amount, is_guaranteed: false }
     }
 
+    /// The buckets that the queue may have to watch for a request, one for each limit.
+    pub(crate) fn buckets_to_watch(&self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) -> Vec<BucketId> {
+        let target = self.target_for(key_values, demand, cx.now_ms);
+        cx.work.spend(target.limits.len());
+        self.enforced(&target).map(|applied| self.part_id(&target, applied)).collect()
+    }
+
     /// The id of the bucket that the queue watches if this limit denies the request.
     fn part_id(&self, target: &Target, applied: AppliedLimit) -> BucketId {
         let part = self.share_of(target, applied.limit).unwrap_or(applied);

@@ -3,7 +3,7 @@
 use willow_core::{
     Outcome,
     limiter::{Increment, Limit},
-    queue::{Dequeue, Order},
+    queue::{Dequeue, NewItem, Order},
 };
 use willow_model::bugs::{self, Bug};
 use willow_query::Query;
@@ -14,7 +14,7 @@ use crate::support::{
     queue::{Bench, config, data, dequeue, item, with},
 };
 
-fn request(kind: &str, order: &Order, wait_ms: u64) -> Dequeue {
+pub(super) fn request(kind: &str, order: &Order, wait_ms: u64) -> Dequeue {
     Dequeue { order: order.clone(), lease_ms: Some(3_600_000), ..dequeue(&format!("kind = \"{kind}\""), 1, wait_ms) }
 }
 
@@ -32,15 +32,17 @@ fn hold(amount: u64) -> Increment {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Polled {
+pub(super) enum Polled {
     Heavy,
     Share,
     TwoLimits,
+    /// Likewise, but it expires at once.
+    Expiring,
 }
 
 /// How light items start that keep a limit of 3 full.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Others {
+pub(super) enum Others {
     Wait,
     Poll,
 }
@@ -50,7 +52,7 @@ fn ended_before(polled: Polled, others: Others, order: &Order) -> usize {
     ended_until(polled, others, order, |bench| !bench.take(request("polled", order, 0)).is_empty())
 }
 
-fn ended_until(
+pub(super) fn ended_until(
     polled: Polled,
     others: Others,
     order: &Order,
@@ -61,9 +63,10 @@ fn ended_until(
     add_share(&mut bench, "own=true");
     add_light(&mut bench, 3);
     let mut running = bench.take(Dequeue { max_items: 3, ..poll("light") });
-    let keys =
-        format!("pool=db kind=polled tenant=p own={} api={}", polled == Polled::Share, polled == Polled::TwoLimits);
-    bench.enqueue(with(item(&keys, "polled"), |it| it.weight = Some(if polled == Polled::Heavy { 3 } else { 1 })));
+    let has_two_limits = matches!(polled, Polled::TwoLimits | Polled::Expiring);
+    let keys = format!("pool=db kind=polled tenant=p own={} api={has_two_limits}", polled == Polled::Share);
+    let first = with(item(&keys, "polled"), |it| it.weight = Some(if polled == Polled::Heavy { 3 } else { 1 }));
+    bench.enqueue(NewItem { expires_in_ms: (polled == Polled::Expiring).then_some(1), ..first });
     add_light(&mut bench, 200);
     let mut workers = Workers::new(bench, (others == Others::Wait).then(|| request("light", order, 3_600_000)));
     for ended in 0..100 {

@@ -1,0 +1,80 @@
+//! Lost turns are counted for each channel, and a channel goes with its last item. If items expire faster than they start, the first one
+//! is always about to expire, so none would ever get a reservation, or live to use it. So the next item that can expire takes over.
+
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
+};
+
+use super::{
+    channel_order::ChannelOrder,
+    polls::has_waiting_worker,
+    sides::rank_of,
+    waiting_claims::{entry_without_claim, is_crowded_out},
+};
+use crate::{
+    Context, Feature,
+    limiter::Limiter,
+    queue::{
+        Queues,
+        state::rows::{Channel, LimitHistory},
+    },
+    table::Slot,
+};
+
+/// The most pools of a bucket that are looked at, and the most channels of each.
+const LOOKED_AT: usize = 16;
+
+/// An item of this channel is about to expire. If it is the last one, the channel passes on its lost turns, and its claim.
+pub(in crate::queue) fn pass_on_turns(
+    queues: &mut Queues,
+    slot: Slot<Channel>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let channel = queues.channel_row(slot);
+    let Some(old) = channel.limit_history.as_deref().copied() else { return };
+    let has_turns = old.changes > 0 || old.missed_polls > 0 || old.waiter.is_some();
+    if !has_turns || channel.items() > 1 || !cx.has(Feature::BestItemFirst) || bugs::is_on(Bug::TurnsExpire) {
+        return;
+    }
+    let Some((next, bucket)) = successor(queues, slot, limiter, cx) else { return };
+    queues.waiting_claims.forget_limits(&mut queues.channels, slot);
+    queues.waiting_claims.update(&mut queues.channels, next, |it| {
+        let (changes, missed_polls) = (it.changes.max(old.changes), it.missed_polls.max(old.missed_polls));
+        // Its claim lapses when the old one would have. Otherwise, a worker that has left could keep capacity idle for ever.
+        *it = LimitHistory { bucket, changes, missed_polls, passed_by: None, stays_listed: false, ..old };
+    });
+    if let Some(claim) = old.waiter {
+        limiter.move_claim(claim, &queues.counter_of(next), &queues.demand_of(next), cx);
+    }
+}
+
+/// The most urgent channel of the same queue that waits for one of the same buckets, and that bucket. A worker waits for both channels,
+/// or for neither.
+fn successor(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut Context) -> Option<(Slot<Channel>, Id)> {
+    let queue = queues.channel_row(slot).queue;
+    let mut others = Vec::new();
+    for bucket in limiter.buckets_to_watch(&queues.counter_of(slot), &queues.demand_of(slot), cx) {
+        let list = [(bucket, u64::MAX)];
+        let pools = queues.state(queue).pools.searched_in(Some(&list), true).take(LOOKED_AT);
+        let blocked = pools.flat_map(|(_, pool)| pool.in_order(ChannelOrder::Priority).iter().take(LOOKED_AT));
+        let released = queues.waiting_claims.released(bucket, queue).take_while(|(of, _)| *of == queue).take(LOOKED_AT);
+        others.extend(blocked.map(|rank| rank.2).chain(released.map(|(_, it)| it)).map(|other| (other, bucket)));
+    }
+    cx.work.spend(others.len());
+    others.retain(|(other, _)| *other != slot && can_expire(queues, *other));
+    others.sort_by_cached_key(|(other, _)| rank_of(queues, *other));
+    let is_awaited = has_waiting_worker(queues, slot, cx);
+    others.into_iter().take(LOOKED_AT).find(|(other, _)| {
+        entry_without_claim(queues, *other, cx).is_some_and(|entry| !entry.is_oversized)
+            && has_waiting_worker(queues, *other, cx) == is_awaited
+            && !is_crowded_out(queues, *other, limiter, cx)
+    })
+}
+
+/// Any other item lives long enough to count its own turns.
+fn can_expire(queues: &Queues, slot: Slot<Channel>) -> bool {
+    let next = queues.channel_row(slot).next_item(&queues.items);
+    next.is_some_and(|item| queues.item_row(item).rare.expires_ms.is_some())
+}
