@@ -264,6 +264,8 @@ pub enum Bug {
     LenderForgetsTurns,
     /// Queue: the turns that an item has lost, and its reservation, end when it expires.
     TurnsExpire,
+    /// Queue: every channel whose blocking limit has changed ten times gets a position in the wait queues.
+    EachChannelReserves,
 }
 
 impl Bug {

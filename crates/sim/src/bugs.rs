@@ -149,6 +149,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::LoansNeverMeet
         | Bug::LenderForgetsTurns
         | Bug::TurnsExpire
+        | Bug::EachChannelReserves
         | Bug::LearnerPromotedEarly => &[],
     }
 }

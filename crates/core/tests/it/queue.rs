@@ -1,6 +1,7 @@
 //! The work queue.
 
 mod adaptive;
+mod alike_channels;
 mod backlog;
 mod behaviour;
 mod contention;

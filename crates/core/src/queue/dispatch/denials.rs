@@ -11,6 +11,7 @@
 use willow_model::{Id, visits};
 
 use super::{
+    alike_channels::follows_alike,
     blocked_lists::awaited_by,
     limit_turns::note_blocked,
     oversized_items::set_aside_next_item,
@@ -41,16 +42,29 @@ pub(super) fn may_wait_by_weight(queues: &Queues, slot: Slot<Channel>, (bucket, 
         || channel.state.pool_entry.is_some_and(|entry| entry.is_oversized)
 }
 
-/// Blocks a channel that a consumer wants. There is a picker if that consumer has tried it. False if its next item was set aside instead,
+/// How it was found that a channel is blocked.
+#[derive(Clone, Copy)]
+pub(super) enum Found<'a> {
+    /// This consumer has tried it.
+    Tried(&'a Picker<'a>),
+    /// It was next in a list. There is a picker if a consumer's request has led to that.
+    InList(Option<&'a Picker<'a>>),
+}
+
+/// Blocks a channel that a consumer wants. False if its next item was set aside instead,
 /// so that the channel must be tried again.
 pub(super) fn hold_back(
     queues: &mut Queues,
     slot: Slot<Channel>,
     mut blocked_by: BlockedBy,
-    picker: Option<&Picker<'_>>,
+    found: Found<'_>,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> bool {
+    let (picker, is_tried) = match found {
+        Found::Tried(picker) => (Some(picker), true),
+        Found::InList(picker) => (picker, false),
+    };
     cx.work.spend(DENIED);
     queues.blocked_sets.count_denial();
     if let BlockedBy::Limit { bucket, weight } = &mut blocked_by {
@@ -58,11 +72,11 @@ pub(super) fn hold_back(
             return false;
         }
         // It is too heavy to take turns there, and only its own set shows that.
-        let keeps_weight = picker.is_none() && awaited_by(queues.channel_row(slot)) == Some(*bucket);
-        picker.into_iter().for_each(|picker| note_blocked(queues, *bucket, *weight, picker, cx));
-        if note_blocking_limit(queues, slot, *bucket) {
-            join_wait_queue(queues, slot, *bucket, limiter, cx);
+        let keeps_weight = !is_tried && awaited_by(queues.channel_row(slot)) == Some(*bucket);
+        if let Found::Tried(picker) = found {
+            note_blocked(queues, *bucket, *weight, picker, cx);
         }
+        note_limit(queues, (slot, (*bucket, *weight)), picker, limiter, cx);
         want_back(queues, slot, limiter, cx);
         if cx.has(Feature::BestItemFirst) && !keeps_weight && !may_wait_by_weight(queues, slot, (*bucket, *weight)) {
             let is_full = |limiter: &Limiter, cx: &Context| !limiter.has_capacity(*bucket, 1, cx.now_ms);
@@ -79,4 +93,25 @@ pub(super) fn hold_back(
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.passed_by = None);
     }
     true
+}
+
+/// Lets a channel reserve if its blocking limit has changed often enough. Behind others that are alike, it starts to count again.
+fn note_limit(
+    queues: &mut Queues,
+    (slot, now): (Slot<Channel>, (Id, u64)),
+    picker: Option<&Picker<'_>>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let channel = queues.channel_row(slot);
+    let weight_before = if let Some(BlockedBy::Limit { weight, .. }) = channel.blocked_by { weight } else { 1 };
+    let before = awaited_by(channel).filter(|before| *before != now.0).map(|before| (before, weight_before));
+    if !note_blocking_limit(queues, slot, now.0) {
+        return;
+    }
+    if before.is_some_and(|before| follows_alike(queues, (slot, [before, now]), picker, limiter, cx)) {
+        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.changes = 0);
+    } else {
+        join_wait_queue(queues, slot, now.0, limiter, cx);
+    }
 }

@@ -164,7 +164,8 @@ fn first_passed(
     while !cx.work.is_spent() {
         let first = picker.is_sorted().then(|| first_wanted(queues, picker, bucket, None, cx)).flatten();
         let slot = first.filter(|first| !has_waiting_worker(queues, *first, cx)).or(denied)?;
-        if awaits_loan || !move_if_blocked_beside(queues, slot, std::slice::from_ref(bucket), limiter, cx) {
+        if awaits_loan || !move_if_blocked_beside(queues, slot, std::slice::from_ref(bucket), Some(picker), limiter, cx)
+        {
             return Some(slot);
         }
         denied.take_if(|denied| *denied == slot);

@@ -68,7 +68,7 @@ fn check_other_limits(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Li
         .whole_bucket_around(history.bucket, 0, cx)
         .or_else(|| limiter.whole_bucket_around(before, 0, cx))
         .filter(|_| !stays);
-    if own.is_some_and(|own| move_if_blocked_beside(queues, slot, &[own], limiter, cx)) {
+    if own.is_some_and(|own| move_if_blocked_beside(queues, slot, &[own], None, limiter, cx)) {
         let bucket = awaited_by(queues.channel_row(slot)).unwrap_or(history.bucket);
         queues.waiting_claims.withdraw(&mut queues.channels, slot, bucket);
         if may_preempt(queues, slot, limiter, cx) {

@@ -15,7 +15,7 @@ use willow_model::Id;
 use super::{
     blocked_lists::{are_all_empty, awaited_by, has_others},
     consumer_groups::Taker,
-    denials::{hold_back, may_wait_by_weight},
+    denials::{Found, hold_back, may_wait_by_weight},
     next_turn::{Asker, Entrant, next_in_turn, turn_of},
     picker::{Picker, wants},
     polls::{passed_channel, show_to_polls},
@@ -151,7 +151,7 @@ fn compare_under(
                 _ => {}
             }
         }
-        if move_if_blocked_beside(queues, rival, shared, limiter, cx) {
+        if move_if_blocked_beside(queues, rival, shared, Some(picker), limiter, cx) {
             continue;
         }
         if !has_capacity && !has_waited && claim_of(queues, rival).is_none() && queues.waiting_claims.has_room_in_turn()
@@ -180,6 +180,7 @@ pub(super) fn move_if_blocked_beside(
     queues: &mut Queues,
     slot: Slot<Channel>,
     shared: &[WholeBucket],
+    picker: Option<&Picker<'_>>,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> bool {
@@ -188,7 +189,7 @@ pub(super) fn move_if_blocked_beside(
         let denied = limiter.denial_beside(shared, (&queues.counter_of(slot), &demand, claim_of(queues, slot)), cx)?;
         Some(note_denial(queues, slot, &demand, denied))
     });
-    blocked_by.map(|blocked_by| hold_back(queues, slot, blocked_by, None, limiter, cx)).is_some()
+    blocked_by.map(|blocked_by| hold_back(queues, slot, blocked_by, Found::InList(picker), limiter, cx)).is_some()
 }
 
 /// An increment has begun to wait. The next channel goes ahead of it, unless a claim has its turn in that wait queue already.
@@ -226,7 +227,7 @@ pub(super) fn next_to_reserve(
         && !cx.work.is_spent()
         && let Some(slot) = next_in_turn(queues, bucket, cx)
     {
-        next = Some(slot).filter(|_| !move_if_blocked_beside(queues, slot, shared, limiter, cx));
+        next = Some(slot).filter(|_| !move_if_blocked_beside(queues, slot, shared, None, limiter, cx));
     }
     cx.work.end_own(outer);
     let slot = next.filter(|slot| claim_of(queues, *slot).is_none())?;

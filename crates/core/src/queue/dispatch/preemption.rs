@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    denials::hold_back,
+    denials::{Found, hold_back},
     further_items::FurtherItems,
     owners::{anything, owner_before, want_back},
     picker::Picker,
@@ -75,5 +75,5 @@ fn hold_back_if_blocked(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut 
         let denied = limiter.denial_beside_share(&queues.counter_of(slot), &demand, cx)?;
         Some(note_denial(queues, slot, &demand, denied))
     });
-    blocked_by.map(|blocked_by| hold_back(queues, slot, blocked_by, None, limiter, cx)).is_some()
+    blocked_by.map(|blocked_by| hold_back(queues, slot, blocked_by, Found::InList(None), limiter, cx)).is_some()
 }

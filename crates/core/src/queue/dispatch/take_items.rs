@@ -10,7 +10,7 @@ use willow_model::{Id, KeyValues};
 use super::{
     blocked_lists::awaited_by,
     crash_suspects::delay_suspect,
-    denials::hold_back,
+    denials::{Found, hold_back},
     denied_polls::{note_denied, note_waiting_claims, reserve_for_poll},
     fair_keys::use_fair_key,
     heavy_items::reserve_for_heavier,
@@ -310,7 +310,7 @@ fn try_channel(
     }
     match claimed {
         Ok((counter, windows)) => return Claim::Granted(counter, windows, list),
-        Err(blocked_by) if hold_back(queues, channel, blocked_by, Some(picker), limiter, cx) => {
+        Err(blocked_by) if hold_back(queues, channel, blocked_by, Found::Tried(picker), limiter, cx) => {
             picker.blocked(queues.channel_row(channel));
         }
         Err(_) => picker.forget_found(),
