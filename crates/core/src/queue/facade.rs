@@ -9,7 +9,7 @@ use super::{
     ChannelView, Delivery, Error, Extend, Queues, SetSchedule, Settle, Settled, WantedSegment,
     admin::{change_item, resume, set_schedule, supply_segment},
     commands::{await_result, dequeue},
-    dispatch::{consumers, lapsed_claims, serve, turns::FairKey},
+    dispatch::{consumers, expired_turns, lapsed_claims, serve, turns::FairKey},
     item_groups::{rows::ItemGroup, tasks},
     job, moved,
     reads::{
@@ -477,6 +477,7 @@ impl Queues {
     }
 
     pub(crate) fn item_expired(&mut self, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) {
+        expired_turns::pass_on_turns(self, slot, limiter, cx);
         item_deadlines::item_expired(self, slot, limiter, cx)
     }
 

@@ -17,7 +17,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         Queues,
-        state::rows::{Channel, LimitHistory},
+        state::rows::{Channel, Item, LimitHistory, State},
     },
     table::Slot,
 };
@@ -25,15 +25,12 @@ use crate::{
 /// The most pools of a bucket that are looked at, and the most channels of each.
 const LOOKED_AT: usize = 16;
 
-/// An item of this channel is about to expire. If it is the last one, the channel passes on its lost turns, and its claim.
-pub(in crate::queue) fn pass_on_turns(
-    queues: &mut Queues,
-    slot: Slot<Channel>,
-    limiter: &mut Limiter,
-    cx: &mut Context,
-) {
+/// An item is about to expire. If it is the last one of its channel, that passes on its lost turns, and its claim.
+pub(in crate::queue) fn pass_on_turns(queues: &mut Queues, item: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) {
+    let waiting = queues.items.get(item).filter(|item| !matches!(item.state, State::InFlight(_)));
+    let Some(slot) = waiting.map(|item| item.channel) else { return };
     let channel = queues.channel_row(slot);
-    let Some(old) = channel.limit_history.as_deref().copied() else { return };
+    let (Some(&old), Some(_)) = (channel.limit_history.as_deref(), channel.state.pool_entry) else { return };
     let has_turns = old.changes > 0 || old.missed_polls > 0 || old.waiter.is_some();
     if !has_turns || channel.items() > 1 || !cx.has(Feature::BestItemFirst) || bugs::is_on(Bug::TurnsExpire) {
         return;

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     Context, Feature,
     limiter::Limiter,
-    queue::{Death, Queues, WorkResult, dispatch::expired_turns::pass_on_turns},
+    queue::{Death, Queues, WorkResult},
     table::Slot,
 };
 
@@ -62,7 +62,6 @@ pub(in crate::queue) fn item_expired(queues: &mut Queues, slot: Slot<Item>, limi
         return;
     }
     item.note_expiry(cx);
-    pass_on_turns(queues, channel, limiter, cx);
     let added_by = queues.extra(slot).added_by;
     let waited_ms = if cx.has(Feature::ItemResults) {
         queues.remember_unworked(slot, WorkResult::Dead, None, cx)
