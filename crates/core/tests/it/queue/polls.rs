@@ -173,6 +173,35 @@ fn a_worker_that_pauses_between_short_waits_or_prefetches_gets_its_item() {
 }
 
 #[test]
+fn a_reservation_from_a_short_wait_is_renewed_if_it_was_ready_in_the_pause() {
+    for order in orders() {
+        let mut bench = limited_to(2);
+        add_light(&mut bench, 2);
+        let running = bench.take(Dequeue { max_items: 2, ..poll("light") });
+        bench.enqueue(with(item("pool=db kind=polled tenant=p", "heavy"), |it| it.weight = Some(2)));
+        add_light(&mut bench, 100);
+        let mut workers = Workers::new(bench, [request("light", &order, 3_600_000)]);
+        workers.running = running;
+        // One light item ends during each wait, and one during each pause.
+        let requests = (1..25).find(|_| {
+            workers.take_or_wait(request("polled", &order, 1500));
+            for _ in 0..2 {
+                workers.bench.logged.pass(750);
+                if !workers.running.is_empty() {
+                    let done = workers.running.remove(0);
+                    workers.bench.ack(&done);
+                }
+                workers.receive();
+                workers.bench.logged.pass(800);
+                workers.receive();
+            }
+            workers.starts.iter().any(|it| it == "heavy")
+        });
+        assert!(requests.is_some_and(|requests| requests <= 4), "{order:?}: {requests:?}");
+    }
+}
+
+#[test]
 fn polled_items_that_another_limit_blocks_neither_reserve_nor_hide_others() {
     let mut bench = limited_to(3);
     bench.rule("customers", "customer=*", 3);
