@@ -68,8 +68,11 @@ impl Limiter {
         if let Some(applied) = self.first_blocking(&target, age).filter(|_| !has_capacity) {
             let Some((_, slot)) = waiter else {
                 // It has to wait for a full bucket anyway, and reserves nothing in the others meanwhile.
-                let full = cx.has(Feature::BestItemFirst).then(|| self.longest_full(&target)).flatten();
-                return Err(self.denial_by(self.blocking_owner(&target).or(full).unwrap_or(applied), &target, cx));
+                let longest = cx.has(Feature::BestItemFirst).then(|| {
+                    let full = self.longest_full(&target).unwrap_or(applied);
+                    self.blocking_before_loan(&target, full).unwrap_or(full)
+                });
+                return Err(self.denial_by(self.blocking_owner(&target).or(longest).unwrap_or(applied), &target, cx));
             };
             self.rejoin_lines(slot, key_values, demand, cx);
             let denied = self.denial_of_waiting(slot);

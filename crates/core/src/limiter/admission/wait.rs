@@ -132,7 +132,7 @@ impl Limiter {
     }
 
     /// Whether a limit has a longer window than another.
-    fn is_slower(&self, limit: LimitRef, other: LimitRef) -> bool {
+    pub(super) fn is_slower(&self, limit: LimitRef, other: LimitRef) -> bool {
         let window_ms = |limit| self.rule_set.terms(limit).limit.per_ms();
         !self.has_plain_wait_queues && window_ms(limit) > window_ms(other)
     }

@@ -121,6 +121,30 @@ impl Limiter {
         })
     }
 
+    /// A limit that blocks a request, and for which it has to wait before it reserves a loan of this `global` one. Another global limit
+    /// mostly lacks only a loan itself, so it counts only if it is slower or never allows so much.
+    pub(super) fn blocking_before_loan(&self, target: &Target, global: AppliedLimit) -> Option<AppliedLimit> {
+        let comes_first = |other: &AppliedLimit| {
+            !self.is_global(other.limit)
+                || self.is_slower(other.limit, global.limit)
+                || !self.rule_set.terms(other.limit).could_fit(other.requested)
+        };
+        let others = self.enforced(target).filter(|other| other.limit != global.limit && self.is_global(global.limit));
+        others.filter(comes_first).find(|other| !self.allows(target, *other, NEWCOMER))
+    }
+
+    /// Whether a request that waits for a loan in this bucket could not use it, because another limit has begun to block it.
+    pub(crate) fn is_blocked_beside_loan(
+        &self,
+        bucket: BucketId,
+        (key_values, demand): (&KeyValues, &Demand),
+        now_ms: u64,
+    ) -> bool {
+        let target = self.target_for(key_values, demand, now_ms);
+        let global = self.enforced(&target).find(|applied| self.part_id(&target, *applied) == bucket);
+        global.is_some_and(|global| self.blocking_before_loan(&target, global).is_some())
+    }
+
     pub(super) fn whole_bucket_of(&self, target: &Target, applied: AppliedLimit, cx: &mut Context) -> WholeBucket {
         let is_guaranteed = self.rest_of_share(target, applied.limit).is_some_and(|rest| applied.requested <= rest);
         WholeBucket {

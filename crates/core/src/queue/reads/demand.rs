@@ -1,4 +1,5 @@
-//! Whether workers wait for the items that a limit blocks. A partition reserves capacity of a global limit only for those.
+//! Whether workers wait for the items that a limit blocks. A partition reserves capacity of a global limit only for those, and only while
+//! no other limit blocks them. The lender then says that it has passed them, and they move to that limit.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use willow_query::Compiled;
 use crate::{
     WaiterId,
     context::work::Work,
-    limiter::BlockedWork,
+    limiter::{BlockedWork, Limiter},
     limits,
     queue::{
         PauseKind, Queues,
@@ -34,15 +35,16 @@ const SAMPLE: usize = 64;
 /// Answers the questions of one read. If there is too much to compare, it assumes that a worker of the queue wants the items.
 pub(crate) struct WorkerDemand<'a> {
     queues: &'a Queues,
+    limiter: &'a Limiter,
     now_ms: u64,
     work: Work,
     recent: BTreeMap<Slot<QueueRow>, Vec<(Compiled, &'a [Toleration])>>,
 }
 
-pub(in crate::queue) fn worker_demand(queues: &Queues, now_ms: u64) -> WorkerDemand<'_> {
+pub(in crate::queue) fn worker_demand<'a>(queues: &'a Queues, limiter: &'a Limiter, now_ms: u64) -> WorkerDemand<'a> {
     let mut work = Work::default();
     work.allow(limits::READ_ROWS);
-    WorkerDemand { queues, now_ms, work, recent: BTreeMap::new() }
+    WorkerDemand { queues, limiter, now_ms, work, recent: BTreeMap::new() }
 }
 
 /// Whether some queue has a channel that is neither empty nor known to be blocked.
@@ -52,7 +54,7 @@ pub(in crate::queue) fn has_backlog(queue_rows: &Table<QueueRow>, states: &Queue
 
 impl WorkerDemand<'_> {
     pub(crate) fn has_worker(&mut self, items: BlockedWork) -> bool {
-        let queues = self.queues;
+        let Self { queues, limiter, now_ms, .. } = *self;
         match items {
             BlockedWork::Claim(claim) => queues.waiting_claims.channel_of(claim).is_some_and(|channel| {
                 is_polled(queues, channel)
@@ -62,7 +64,17 @@ impl WorkerDemand<'_> {
                 let next = |from| queues.blocked_sets.next_watcher((bucket, weight), from);
                 std::iter::successors(next(Slot::MIN), |queue| next(queue.next())).any(|queue| {
                     let set = queues.state(queue).pools.blocked_set(BlockedBy::Limit { bucket, weight });
-                    set.is_some_and(|set| self.wants_any(queue, set.in_order(ChannelOrder::Oldest)))
+                    let channels = set.into_iter().flat_map(|set| set.in_order(ChannelOrder::Oldest));
+                    // A light item is tried as soon as any capacity is free, so it keeps none idle.
+                    let could_use = |slot: &Slot<Channel>| {
+                        weight < 2
+                            || !limiter.is_blocked_beside_loan(
+                                bucket,
+                                (&queues.counter_of(*slot), &queues.demand_of(*slot)),
+                                now_ms,
+                            )
+                    };
+                    self.wants_any(queue, channels.take(SAMPLE + 1).filter(could_use))
                 })
             }
         }

@@ -61,6 +61,33 @@ fn failure_94_nothing_is_reserved_for_an_item_that_no_worker_waits_for() {
 }
 
 #[test]
+fn a_reservation_ends_when_another_limit_begins_to_block_its_item() {
+    for (keys, window_ms) in [("tenant=t0", None), ("tenant=t0", Some(3_600_000)), ("budget=1", Some(3_600_000))] {
+        catches(&[], || async {
+            let (_cluster, shop) = partitioned(1, 1).await;
+            shop.change(isolate(0)).await;
+            shop.run(global(Limit::At(4))).await;
+            let limit = Limit::new(Some(4), window_ms);
+            shop.run(CreateRule { name: "other".into(), key_values: key_values(keys), ..global(limit) }).await;
+            let mut items = enqueue([(0, 1), (1, 2), (1, 3)]);
+            (items.items[0].options.weight, items.items[0].key_values) =
+                (Some(4), key_values("pool=all tenant=t0 budget=1"));
+            shop.run(items).await;
+            let light = async |wait_ms| deliveries(shop.run(only(r#"tenant = "t1""#, wait_ms)).await).len();
+            assert_eq!(light(0).await, 1);
+            let others = async {
+                sleep_ms(2_000).await;
+                assert_eq!(light(1_000).await, 0, "{keys}: it is reserved");
+                let tenant = if keys == "budget=1" { "tenant=t1 budget=1" } else { keys };
+                shop.run(Increment { key_values: key_values(tenant), ..hold(0, 5_000) }).await;
+                light(10_000).await == 1
+            };
+            join(others, shop.run(only(r#"tenant = "t0""#, 25_000))).await.0
+        });
+    }
+}
+
+#[test]
 fn only_changes_of_global_rules_void_loans() {
     catches(&[], || async {
         let (_cluster, shop) = with_heavy_item().await;
