@@ -22,16 +22,23 @@ use super::{
     pages::Collection,
     router::{Result, Router, all, matching, unexpected, whole},
 };
-use crate::shards::{ShardReply, gather};
+use crate::{
+    ProposeError, Unavailable,
+    shards::{ShardReply, gather},
+};
 
 fn with_ids(ids: impl Iterator<Item = Id>) -> Query {
     Query { ids: Some(ids.collect()), ..Query::default() }
 }
 
 impl Router {
+    /// This is a hint for each empty dequeue, so it must not wait for a partition that is down.
     pub(super) async fn unknown_keys(&self, map: &PartitionMap, read: &FindUnknownKeys) -> Result<Vec<Key>> {
-        let keys =
-            self.read_each(&matching(map, &read.query.filter), read.clone()).await?.into_iter().flatten().collect();
+        let partitions = matching(map, &read.query.filter);
+        if partitions.iter().any(|partition| self.is_down(partition.space)) {
+            return Err(ProposeError::Unavailable(Unavailable::NoLeader));
+        }
+        let keys = self.read_each(&partitions, read.clone()).await?.into_iter().flatten().collect();
         let channels = Collection::new("", |query| QueryChannels { queue: read.queue.clone(), query });
         Ok(self.unknown_everywhere(map, &channels, keys).await)
     }

@@ -215,11 +215,14 @@ pub(crate) async fn dequeue_items(
     let search = search_unknown_keys(&dequeue);
     let deliveries = app.propose(dequeue, body.caller.clone()).await?;
     let deliveries = payloads::deliveries(&app, &search.queue, deliveries, &body.caller).await;
-    let other_values =
-        if deliveries.is_empty() { Box::pin(other_values::of_channels(&app, &search)).await } else { None };
     // With a misspelled key, an order is not fair, but there are items.
-    let search = deliveries.iter().all(|delivery| lacks_fair_key(delivery, &search)).then_some(search);
-    let unknown_keys = if search.is_some() { Box::pin(unknown_keys(&app, search)).await } else { Vec::new() };
+    let may_be_misspelled = deliveries.iter().all(|delivery| lacks_fair_key(delivery, &search));
+    let unknown_keys = if may_be_misspelled { Box::pin(unknown_keys(&app, Some(search.clone()))).await } else { None };
+    // If those cannot be read, this would wait for a partition that is down.
+    let may_have_other_type = deliveries.is_empty() && unknown_keys.is_some();
+    let other_values =
+        if may_have_other_type { Box::pin(other_values::of_channels(&app, &search)).await } else { None };
+    let unknown_keys = unknown_keys.unwrap_or_default();
     let bytes = deliveries.iter().map(|delivery| delivery.bytes() + DELIVERY_BYTES).sum();
     let reply =
         || DequeueReply { items: deliveries.into_iter().map(to::delivery).collect(), unknown_keys, other_values };

@@ -159,7 +159,7 @@ async fn pause(app: &InSpace, queue: Selector, body: Body<QueueActionRequest>, k
     let query = convert::condition(body.value.query.as_ref(), &convert::COMMANDS)?;
     let search = query.clone().map(|query| FindUnknownKeys { queue: queue.clone(), query });
     app.propose(Pause { queue, query, kind, for_ms: body.value.for_ms }, body.caller).await?;
-    Ok(reply::json(&PauseReply { unknown_keys: unknown_keys(app, search).await }))
+    Ok(reply::json(&PauseReply { unknown_keys: unknown_keys(app, search).await.unwrap_or_default() }))
 }
 
 pub(crate) async fn pause_queue(

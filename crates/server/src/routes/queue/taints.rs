@@ -24,7 +24,7 @@ pub(crate) async fn taint_channels(
     let search = FindUnknownKeys { queue: queue.clone(), query: Query::of(filter.clone()) };
     let taints = taints.into_iter().map(to::taint).collect();
     app.propose(TaintChannels { queue, filter, taints, only_removes }, body.caller).await?;
-    Ok(reply::json(&TaintChannelsReply { unknown_keys: unknown_keys(&app, Some(search)).await }))
+    Ok(reply::json(&TaintChannelsReply { unknown_keys: unknown_keys(&app, Some(search)).await.unwrap_or_default() }))
 }
 
 pub(crate) async fn get_query_taints(

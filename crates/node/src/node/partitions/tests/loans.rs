@@ -8,7 +8,7 @@ use willow_core::limiter::{
     self, Blocking, CreateOverride, CreateRule, DeleteRule, ExplainLimits, GetLoans, Increment, Limit, Selector,
 };
 use willow_core::partition::PlanChange;
-use willow_core::queue::{self, Dequeue, Enqueue};
+use willow_core::queue::{self, Dequeue, Enqueue, FindUnknownKeys};
 use willow_core::{Outcome, Refusal, RequestId};
 use willow_model::bugs::Bug;
 
@@ -16,7 +16,7 @@ use super::shop::*;
 use crate::node::distance_tests::{delayed, set_links};
 use crate::testing::queue::{dequeue, queue};
 use crate::testing::{Cluster, catches, sleep_ms};
-use crate::{Caller, GroupId, Proposed};
+use crate::{Caller, GroupId, Proposed, SpaceRead};
 
 /// A limit of 4, and an item of tenant 0 that needs all of it.
 async fn with_heavy_item() -> (Cluster, Shop) {
@@ -303,6 +303,22 @@ fn failure_95_others_go_on_while_a_tenant_is_down() {
             true
         });
     }
+}
+
+#[test]
+fn the_hint_for_an_empty_dequeue_does_not_wait_for_a_tenant_that_is_down() {
+    catches(&[], || async {
+        let (_cluster, shop) = with_tenant_down(false).await;
+        let node = shop.nodes.lock().values().next().unwrap().clone();
+        let poll = only("kind = 1", 0);
+        // This finds the outage.
+        let polled = node.propose_in(shop.space, poll.clone().into(), None, Caller::default()).await;
+        assert!(deliveries(polled.unwrap().outcome().await.unwrap()).is_empty());
+        sleep_ms(3_000).await;
+        let (read, began_ms) = (FindUnknownKeys { queue: queue(), query: poll.query }.into(), now_ms());
+        let hint = node.read_in(SpaceRead { space: shop.space, read, seed: 0, is_stale: true }).await;
+        hint.is_err() && now_ms() - began_ms < 500
+    });
 }
 
 #[test]
