@@ -266,6 +266,8 @@ pub enum Bug {
     TurnsExpire,
     /// Queue: every channel whose blocking limit has changed ten times gets a position in the wait queues.
     EachChannelReserves,
+    /// Limiter: what borrowers have given back is lent again as soon as no worker of its owner waits.
+    ReclaimedIsLentAgain,
 }
 
 impl Bug {

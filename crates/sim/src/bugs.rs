@@ -150,6 +150,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::LenderForgetsTurns
         | Bug::TurnsExpire
         | Bug::EachChannelReserves
+        | Bug::ReclaimedIsLentAgain
         | Bug::LearnerPromotedEarly => &[],
     }
 }

@@ -48,6 +48,8 @@ pub(crate) enum Timer {
     Apps,
     /// The reservations of channels are checked for workers.
     Claims,
+    /// The owners of shares have not come for the capacity that borrowers have given back.
+    Reclaimed(Slot<tag::LimitLine>),
 }
 
 impl Timer {

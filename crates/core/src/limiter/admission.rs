@@ -9,6 +9,7 @@ pub(super) mod loan_reports;
 pub(super) mod loans;
 pub(super) mod owner_demand;
 pub(super) mod preemption;
+pub(super) mod reclaimed;
 pub(super) mod shares;
 pub(super) mod starving;
 pub(super) mod wait;
@@ -194,6 +195,7 @@ impl Limiter {
         let demand = increment.demand.clone();
         self.check_sum(target, &demand)?;
         self.note_overtaking(&target.limits, increment.age, cx);
+        self.use_reclaimed(target, cx);
         self.note_overtaken_watches(&target.limits, cx);
         let shadow_denied_by = self.count_shadow_denials(target, cx);
         let part = if increment.hold_ttl_ms.is_some() { Amounts::held } else { Amounts::free };

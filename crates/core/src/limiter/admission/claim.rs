@@ -83,6 +83,7 @@ impl Limiter {
         if demand.weight > 0 {
             // Items cannot sum up to more than 64 bits: each is in memory, with a 32-bit weight.
             self.note_overtaking(&target.limits, age, cx);
+            self.use_reclaimed(&target, cx);
             self.count_shadow_denials(&target, cx);
             let counter = self.add(&target, Amounts::held(demand.clone()), cx);
             windows = self.note_start(counter, demand, true, cx);

@@ -64,8 +64,8 @@ impl Limiter {
     pub(in crate::limiter) fn reserved_under(&self, target: &Target, applied: AppliedLimit, age: WaiterId) -> Reserved {
         let Some(bucket) = applied.bucket.map(|bucket| self.buckets.get(bucket)) else { return Reserved::default() };
         let Some(line) = bucket.line.as_deref() else { return Reserved::default() };
-        let is_entitled =
-            !line.blocked_elsewhere.is_empty() && self.is_entitled(target, applied.limit, applied.requested, age);
+        let may_pass_any = !line.blocked_elsewhere.is_empty() || self.kept_for_owners(line).waiters > 0;
+        let is_entitled = may_pass_any && self.is_entitled(target, applied.limit, applied.requested, age);
         let share = is_entitled.then(|| self.share_of(target, applied.limit)).flatten().map(|share| share.limit);
         let increment = (!is_of_items(&target.key_values)).then_some(applied.requested);
         self.reserved_against(
@@ -166,18 +166,27 @@ impl Limiter {
         bucket.line.as_deref().map_or(0, |line| self.reserved_against((line, bucket.limit), request).amount)
     }
 
-    /// The same for any request.
-    ///
-    /// An entitled one respects only the reservations of its own share, and none that is younger than a waiter that it passes. That waiter
-    /// may have a reservation under another limit, and then each of the three would wait for the next.
-    ///
-    /// An increment passes claims as it does in [`Limiter::first_in_line`]. Under a window that is short, or on which the claim
-    /// [insists](super::starving), it gets just enough to go on, because a claim that waits for a window loses its other positions.
+    /// The same for any request. What is [reclaimed](super::reclaimed) for shares mostly includes what their claims have reserved.
     pub(in crate::limiter) fn reserved_against(
         &self,
         (line, limit): (&Line, LimitRef),
         request: Requester,
     ) -> Reserved {
+        let (for_waiters, for_owners) = (self.reserved_for_waiters((line, limit), request), self.kept_for_owners(line));
+        let passes_owners = || request.share.is_some() || line.kept.contains(request.age);
+        if for_owners.amount <= for_waiters.amount || passes_owners() { for_waiters } else { for_owners }
+    }
+
+    fn kept_for_owners(&self, line: &Line) -> Reserved {
+        line.row.and_then(|row| self.lines.get(row)).map(LineRow::kept_for_owners).unwrap_or_default()
+    }
+
+    /// An entitled request respects only the reservations of its own share, and none that is younger than a waiter that it passes. That waiter
+    /// may have a reservation under another limit, and then each of the three would wait for the next.
+    ///
+    /// An increment passes claims as it does in [`Limiter::first_in_line`]. Under a window that is short, or on which the claim
+    /// [insists](super::starving), it gets just enough to go on, because a claim that waits for a window loses its other positions.
+    fn reserved_for_waiters(&self, (line, limit): (&Line, LimitRef), request: Requester) -> Reserved {
         let Requester { age, increment, share, protected } = request;
         let overtook = line.row.and_then(|row| self.lines.get(row)).map_or(&[][..], |row| &row.overtook);
         let (amount, waiters) = line.kept.kept_from(age);
@@ -251,8 +260,17 @@ impl Limiter {
         }
         let of = self.buckets.get(bucket);
         let (limit, values) = (of.limit, of.values.clone());
-        let (overtook, asked) = (Vec::new(), Vec::new());
-        let line = LineRow { limit, values, overtook, is_unserved: false, asked, asked_until_ms: 0 };
+        let (overtook, asked, reclaimed) = Default::default();
+        let line = LineRow {
+            limit,
+            values,
+            overtook,
+            is_unserved: false,
+            asked,
+            asked_until_ms: 0,
+            reclaimed,
+            kept_until_ms: None,
+        };
         let row = self.lines.insert(line);
         self.line(bucket).row = Some(row);
         row
@@ -265,7 +283,9 @@ impl Limiter {
             && let Some(row) = line.row
             && line.blocked_here.is_empty()
             && line.blocked_elsewhere.is_empty()
-            && self.lines.get(row).is_some_and(|row| !row.is_unserved && (row.asked.is_empty() || !is_in_use))
+            && self.lines.get(row).is_some_and(|row| {
+                !row.is_unserved && row.kept_until_ms.is_none() && (row.asked.is_empty() || !is_in_use)
+            })
         {
             self.lines.remove(row);
             self.line(bucket).row = None;

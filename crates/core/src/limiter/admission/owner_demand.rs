@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use willow_model::KeyValues;
 
-use super::{claim::Denied, fairness::NEWCOMER};
+use super::{claim::Denied, fairness::NEWCOMER, reclaimed::Need};
 use crate::{
     Context, Feature, WaiterId,
     context::work::Work,
@@ -32,20 +32,20 @@ pub(crate) type NextItem<'a> = Box<dyn FnMut(WaiterId, &mut Work) -> Option<Dema
 type Planned = BTreeMap<(LimitRef, Vec<u8>), u64>;
 
 impl Limiter {
-    /// Whether the owners of this bucket could start more than what is coming, if a `borrower` stopped.
-    pub(super) fn is_more_needed<'a>(
+    /// What the owners of this bucket could start if a `borrower` stopped, unless what is coming is enough for it.
+    pub(super) fn needs_above<'a>(
         &self,
         (bucket, borrower): (&Bucket, &Target),
         coming: u64,
         items: &dyn Fn() -> NextItem<'a>,
         work: &mut Work,
-    ) -> bool {
-        // An older log counts every waiter, whether or not it could start.
+    ) -> Option<Vec<Need>> {
+        // An older log counts every waiter, whether or not it could start, and stores no needs.
         let counts_all = self.has_plain_wait_queues;
         let (mut next_item, unit) = (items(), self.rule_set.unit(bucket.limit));
         let (mut needed, mut fitting, mut planned) = (0_u64, Vec::new(), Planned::new());
-        for share in self.share_buckets(bucket) {
-            let Some(share) = self.share_in_use(self.buckets.get(share), borrower.now_ms) else { continue };
+        for of_share in self.share_buckets(bucket).map(|slot| self.buckets.get(slot)) {
+            let Some(share) = self.share_in_use(of_share, borrower.now_ms) else { continue };
             let (mut rest, mut waiters) = (share.rest(), Vec::new());
             for slot in share.line.into_iter().flat_map(|line| line.blocked_here.values()).take(NEEDED_BY) {
                 let (waiter, amount) = (self.waiter(*slot), self.wanted(*slot, bucket.limit));
@@ -57,17 +57,18 @@ impl Limiter {
                     planned.extend(more);
                     waiters.push(waiter);
                 }
-                if needed > coming {
-                    return true;
+                if counts_all && needed > coming {
+                    return Some(Vec::new());
                 }
             }
-            fitting.push((rest, waiters));
+            fitting.push(((of_share.limit, share.rest()), rest, waiters));
         }
         // All waiters come before the further items of one of them.
-        for waiter in fitting.iter().flat_map(|(_, waiters)| waiters).filter(|_| counts_all) {
+        for waiter in fitting.iter().flat_map(|(.., waiters)| waiters).filter(|_| counts_all) {
             next_item(waiter.id, work);
         }
-        for (mut rest, waiters) in fitting {
+        let mut needs = Vec::new();
+        for ((share, unused), mut rest, waiters) in fitting {
             for waiter in waiters {
                 while rest > 0
                     && let Some(item) = next_item(waiter.id, work).filter(|item| item.of(unit) <= rest)
@@ -75,13 +76,14 @@ impl Limiter {
                 {
                     (rest, needed) = (rest - item.of(unit), needed.saturating_add(item.of(unit)));
                     planned.extend(more);
-                    if needed > coming {
-                        return true;
+                    if counts_all && needed > coming {
+                        return Some(needs);
                     }
                 }
             }
+            needs.extend((rest < unused).then_some((share, unused - rest)));
         }
-        false
+        (needed > coming).then_some(needs)
     }
 
     /// The new amounts of the other limits of a waiter, if they allow this beside what is planned, or the `borrower` would make room there.

@@ -15,7 +15,7 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
-use super::{denial::clamp, owner_demand::NextItem};
+use super::{denial::clamp, owner_demand::NextItem, reclaimed::Need};
 use crate::{
     Context, Feature, WaiterId,
     context::work::Work,
@@ -65,9 +65,11 @@ impl Limiter {
         }
         let target = self.target_for(key_values, demand, cx.now_ms);
         cx.work.spend(target.limits.len());
-        let is_needed = |applied: &AppliedLimit| self.is_needed_back(&target, *applied, items, &mut cx.work);
-        if !target.limits.iter().any(is_needed) {
-            return None;
+        let needs = |it: &AppliedLimit| Some((it.bucket?, self.needs_under(&target, *it, items, &mut cx.work)?));
+        let (bucket, needs) = target.limits.iter().find_map(needs)?;
+        if cx.has(Feature::BestItemFirst) {
+            let row = self.line_row(bucket);
+            self.lines.get_mut(row)?.reclaim_for(needs, cx.now_ms);
         }
         let until_ms = cx.after(limits::GIVE_BACK_MS);
         self.note_asked(&target, until_ms, cx);
@@ -98,21 +100,21 @@ impl Limiter {
         }
     }
 
-    /// Whether others need this amount in the bucket of a limit.
-    fn is_needed_back<'a>(
+    /// What shares need of the bucket of a limit, if that takes this amount.
+    fn needs_under<'a>(
         &self,
         target: &Target,
         applied: AppliedLimit,
         items: &dyn Fn() -> NextItem<'a>,
         work: &mut Work,
-    ) -> bool {
-        let (Some(slot), terms) = (applied.bucket, self.rule_set.terms(applied.limit)) else { return false };
+    ) -> Option<Vec<Need>> {
+        let (slot, terms) = (applied.bucket?, self.rule_set.terms(applied.limit));
         // What has started within a window cannot be given back.
         if !applied.is_in_force || applied.requested == 0 || !terms.denies() || terms.limit.per_ms().is_some() {
-            return false;
+            return None;
         }
         let bucket = self.buckets.get(slot);
-        let Some(line) = bucket.line.as_deref().filter(|line| !line.blocked_here.is_empty()) else { return false };
+        let line = bucket.line.as_deref().filter(|line| !line.blocked_here.is_empty())?;
         let asked: &[Asked] = line.row.and_then(|row| self.lines.get(row)).map_or(&[], |row| row.asked(target.now_ms));
         let asked_of = |share| asked.iter().find(|(of, _)| *of == share).map_or(0, |(_, asked)| u128::from(*asked));
         let mut coming = asked.iter().fold(terms.headroom(bucket.used), |sum, (_, asked)| sum.saturating_add(*asked));
@@ -123,7 +125,7 @@ impl Limiter {
             let staying = self.used(share).saturating_sub(asked_of(Some(share.limit)));
             if staying.saturating_sub(applied.requested.into()) < guarantee {
                 if staying <= guarantee || self.has_plain_wait_queues {
-                    return false;
+                    return None;
                 }
                 // Only a part of it is borrowed, so all work without a share goes first.
                 let in_shares: u128 = self.share_buckets(bucket).map(|share| self.buckets.get(share).used).sum();
@@ -134,7 +136,7 @@ impl Limiter {
             // What exceeds a lowered limit frees nothing.
             coming = coming.saturating_sub(clamp(bucket.used).saturating_sub(terms.headroom(0)));
         }
-        self.is_more_needed((bucket, target), coming, items, work)
+        self.needs_above((bucket, target), coming, items, work)
     }
 
     /// Whether a claim waits for capacity that has been asked back.

@@ -274,6 +274,10 @@ impl Limiter {
         freed_buckets.into_iter().for_each(|bucket| self.mark_due(bucket));
         while let Some(bucket) = self.due_buckets.pop_front() {
             self.line(bucket).is_due = false;
+            if self.buckets.get(bucket).used == 0 {
+                // Its rule may be going.
+                self.stop_keeping(bucket, cx);
+            }
             self.serve_line(bucket, cx);
             self.notify_watchers(bucket);
             self.notify_shares(bucket);
@@ -467,6 +471,7 @@ impl Limiter {
         for row in rows {
             let Some(line) = self.lines.get(row) else { continue };
             let is_unserved = line.is_unserved;
+            cx.timers.reset(Timer::Reclaimed(row.tag()), None, line.kept_until_ms);
             let bucket = self.buckets.find_or_create(line.limit, &line.values);
             self.line(bucket).row = Some(row);
             if is_unserved {

@@ -131,7 +131,8 @@ impl RuleCopy {
         };
         let asked: Vec<_> = line.asked.iter().map(|(share, amount)| (share.and_then(copy_of), *amount)).collect();
         let limit = copy_of(line.limit).filter(|_| !asked.is_empty())?;
-        Some(LineRow { limit, asked, overtook: Vec::new(), is_unserved: false, ..line })
+        let reclaimed = line.reclaimed.iter().filter_map(|(share, need)| Some((copy_of(*share)?, *need))).collect();
+        Some(LineRow { limit, asked, reclaimed, kept_until_ms: None, overtook: Vec::new(), is_unserved: false, ..line })
     }
 }
 

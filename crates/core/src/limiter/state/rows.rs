@@ -442,6 +442,12 @@ pub(crate) struct LineRow {
     /// When all of this has been given back at the latest.
     #[serde(rename = "+6 asked_until_ms")]
     pub(in crate::limiter) asked_until_ms: u64,
+    /// The shares for which it was asked, and how much they have yet to start: see [`crate::limiter::admission::reclaimed`].
+    #[serde(rename = "+23 reclaimed")]
+    pub(in crate::limiter) reclaimed: Vec<(LimitRef, u64)>,
+    /// Until when that is kept for them, in ms since the Unix epoch.
+    #[serde(rename = "+23 kept_until_ms")]
+    pub(in crate::limiter) kept_until_ms: Option<u64>,
 }
 
 impl Row for LineRow {

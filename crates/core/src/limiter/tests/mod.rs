@@ -69,6 +69,7 @@ impl World {
                 Timer::Hold(slot) => self.limiter.hold_expired(slot.row(), &mut self.cx),
                 Timer::IncrementWait(slot) => self.limiter.wait_expired(slot.row(), &mut self.cx),
                 Timer::Starts(slot) => self.limiter.starts_due(slot.row(), &mut self.cx),
+                Timer::Reclaimed(slot) => self.limiter.reclaimed_lapsed(slot.row(), &mut self.cx),
                 other => panic!("not a timer of the Limiter: {other:?}"),
             }
         }

@@ -6,6 +6,8 @@ use willow_core::{
     queue::{self, Delivery, Dequeue, Extend},
 };
 
+use willow_model::bugs::{self, Bug};
+
 use super::{
     contention::{add_share_of, limited_to, orders},
     polls::gets_item,
@@ -69,6 +71,67 @@ fn as_many_are_preempted_as_the_workers_and_the_other_limits_of_the_owner_allow(
             check_replay_and_restore(&mut bench.logged, workers);
         }
     }
+}
+
+/// Six borrowers, whose worker waits for more, are preempted for one request. Returns them.
+fn reclaim_for_one_request(bench: &mut Bench, channels: usize) -> Vec<Delivery> {
+    let running = lend(bench, BORROWER);
+    bench.try_enqueue(vec![item("pool=db site=a team=b", "later"); 10]);
+    add_own(bench, "", 9, channels);
+    bench.wait(request(OWNER, 6, HOUR_MS));
+    for _ in 0..10 {
+        bench.wait(request(BORROWER, 1, HOUR_MS));
+    }
+    preempted(bench, &running)
+}
+
+/// How many items of the owner start if its worker asks again only after `together` borrowers have ended.
+fn started_after_reclaim(channels: usize, together: usize, pause_s: usize) -> usize {
+    let (mut bench, mut started) = (limited_to(10), 0);
+    for ending in reclaim_for_one_request(&mut bench, channels).chunks(together) {
+        pass_seconds(&mut bench, pause_s);
+        ending.iter().for_each(|delivery| bench.release(delivery));
+        started += usize::from(!bench.handed().is_empty());
+        check_replay_and_restore(&mut bench.logged, 0);
+        started += if started < 6 { bench.take(request(OWNER, 6, 0)).len() } else { 0 };
+        bench.wait(request(OWNER, 6, HOUR_MS));
+    }
+    started
+}
+
+#[test]
+fn failure_173_what_was_reclaimed_for_one_request_is_kept_for_the_next() {
+    for channels in [1, 9] {
+        for (together, pause_s) in [(6, 0), (6, 29), (3, 12), (2, 1)] {
+            assert_eq!(started_after_reclaim(channels, together, pause_s), 6, "{channels}, {together}, {pause_s}");
+        }
+    }
+    bugs::switch(Some(Bug::ReclaimedIsLentAgain));
+    let started = started_after_reclaim(1, 6, 0);
+    bugs::switch(None);
+    assert_eq!(started, 1);
+}
+
+#[test]
+fn what_was_reclaimed_is_lent_again_if_its_owner_does_not_come_back() {
+    let mut bench = limited_to(10);
+    reclaim_for_one_request(&mut bench, 1).iter().for_each(|delivery| bench.release(delivery));
+    pass_seconds(&mut bench, 9);
+    assert_eq!(bench.handed().len(), 1);
+    pass_seconds(&mut bench, 2);
+    assert_eq!(bench.handed().len(), 5);
+    check_replay_and_restore(&mut bench.logged, 0);
+}
+
+#[test]
+fn a_rule_can_be_deleted_while_it_keeps_what_was_reclaimed() {
+    let mut bench = limited_to(10);
+    reclaim_for_one_request(&mut bench, 1).iter().for_each(|delivery| bench.release(delivery));
+    bench.delete_rule("db");
+    pass_seconds(&mut bench, 1);
+    assert_eq!(bench.handed().len(), 11);
+    check_replay_and_restore(&mut bench.logged, 0);
+    pass_seconds(&mut bench, 11);
 }
 
 #[test]

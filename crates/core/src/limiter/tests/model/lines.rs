@@ -31,7 +31,7 @@ impl Run {
         for (_, row) in limiter.lines.iter() {
             let bucket = limiter.buckets.get(limiter.buckets.find(row.limit, &row.values).unwrap());
             let is_needed = bucket.line.as_ref().unwrap().waiting() > 0 || row.is_unserved;
-            let is_coming = bucket.used > 0 && !row.asked.is_empty();
+            let is_coming = bucket.used > 0 && (!row.asked.is_empty() || row.kept_until_ms.is_some());
             assert!(is_needed || is_coming, "{context}: {row:?} is kept for nobody");
         }
         for (_, row) in limiter.waiters.iter() {
