@@ -268,6 +268,8 @@ pub enum Bug {
     EachChannelReserves,
     /// Limiter: what borrowers have given back is lent again as soon as no worker of its owner waits.
     ReclaimedIsLentAgain,
+    /// Partitions: a heavy item reserves one loan without finding out whether it could get the others.
+    OtherLoanNeverTried,
 }
 
 impl Bug {

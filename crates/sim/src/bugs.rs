@@ -151,6 +151,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::TurnsExpire
         | Bug::EachChannelReserves
         | Bug::ReclaimedIsLentAgain
+        | Bug::OtherLoanNeverTried
         | Bug::LearnerPromotedEarly => &[],
     }
 }

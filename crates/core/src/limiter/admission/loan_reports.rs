@@ -71,6 +71,8 @@ pub(crate) enum BlockedWork {
     Claim(WaiterId),
     /// Those of this weight.
     Watch(BucketId, u64),
+    /// Those of them that have the loans of all their other limits.
+    WatchWithLoans(BucketId, u64),
 }
 
 /// Whether a worker waits for them.
@@ -113,6 +115,9 @@ pub struct BucketUsage {
     /// The waiter that has starved longest.
     #[serde(rename = "+23 starving")]
     pub starving: Option<Starving>,
+    /// Whether `need` is only that of heavy items which lack another loan, too. That limit may block them for long.
+    #[serde(rename = "+23 lacks_other_loan")]
+    pub lacks_other_loan: bool,
 }
 
 /// A waiter that has lost a loan while it waited for another limit.
@@ -190,6 +195,9 @@ impl Limiter {
             terms,
             kept: kept.min(loan.saturating_sub(used)),
             starving: local.and_then(|bucket| self.starving_in(bucket, now_ms, has_worker)),
+            lacks_other_loan: has_details
+                && matches!(awaited, Some((2.., true)))
+                && slot.is_some_and(|slot| self.lacks_other_loan(slot, now_ms, has_worker)),
             limit: self.rule_set.terms(limit).headroom(0),
             used,
             loan,
@@ -241,6 +249,14 @@ impl Limiter {
         };
         let first = self.need_of_first(bucket, for_item, now_ms, has_worker);
         first.map(|need| (need, for_item)).or_else(|| Some((passing()?, false)))
+    }
+
+    fn lacks_other_loan(&self, slot: Slot<Bucket>, now_ms: u64, has_worker: HasWorker<'_>) -> bool {
+        let mut with_loans = |work| match work {
+            BlockedWork::Watch(bucket, weight) => has_worker(BlockedWork::WatchWithLoans(bucket, weight)),
+            other => has_worker(other),
+        };
+        !bugs::is_on(Bug::OtherLoanNeverTried) && self.loan_needed(slot, now_ms, &mut with_loans).is_none()
     }
 
     /// What is kept for polls, if the loan that covered it is void or was recalled.

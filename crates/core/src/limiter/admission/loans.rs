@@ -127,7 +127,8 @@ pub struct LoanTerms {
     pub only_for: Option<OnlyFor>,
     /// The [`crate::limiter::Starving::since_ms`] of a waiter whose reservation increments must not pass.
     pub protected: Option<u64>,
-    /// Whether other partitions have passed the items that wait here, because no worker waits for them.
+    /// Whether other partitions have passed the items that wait here, because no worker waits for them, or should do so: see
+    /// [`crate::limiter::BucketUsage::lacks_other_loan`].
     pub is_passed: bool,
 }
 

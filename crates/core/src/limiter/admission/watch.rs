@@ -49,6 +49,11 @@ pub(crate) struct OvertakenWatch {
     pub(crate) amount: u64,
 }
 
+impl OvertakenWatch {
+    /// The amount if it was another partition, where it is unknown.
+    const ELSEWHERE: u64 = u64::MAX;
+}
+
 /// An increment has begun to wait for a bucket that the queue watches.
 #[derive(Debug)]
 pub(crate) struct PassedWatch {
@@ -313,8 +318,14 @@ impl Limiter {
     pub(super) fn note_passed_elsewhere(&mut self, bucket: BucketId, cx: &mut Context) {
         if !cx.work.is_spent() {
             self.retry_watches(bucket, 1, cx);
-            self.overtaken_watches.push(OvertakenWatch { bucket, amount: u64::MAX });
+            self.overtaken_watches.push(OvertakenWatch { bucket, amount: OvertakenWatch::ELSEWHERE });
         }
+    }
+
+    /// The buckets of the [`Self::take_overtaken_watches`] whose capacity other partitions have got, or should get.
+    pub(crate) fn passed_elsewhere(&self) -> Vec<BucketId> {
+        let elsewhere = self.overtaken_watches.iter().filter(|it| it.amount == OvertakenWatch::ELSEWHERE);
+        elsewhere.map(|it| it.bucket).collect()
     }
 
     fn retry_watches(&mut self, id: BucketId, lightest: u64, cx: &mut Context) {

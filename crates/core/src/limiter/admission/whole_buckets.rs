@@ -133,16 +133,22 @@ impl Limiter {
         others.filter(comes_first).find(|other| !self.allows(target, *other, NEWCOMER))
     }
 
-    /// Whether a request that waits for a loan in this bucket could not use it, because another limit has begun to block it.
+    /// Whether a request that waits for a loan in this bucket could not use it, because another limit has begun to block it. With
+    /// `needs_loans`, every other loan that it lacks counts as that.
     pub(crate) fn is_blocked_beside_loan(
         &self,
-        bucket: BucketId,
+        (bucket, needs_loans): (BucketId, bool),
         (key_values, demand): (&KeyValues, &Demand),
         now_ms: u64,
     ) -> bool {
         let target = self.target_for(key_values, demand, now_ms);
-        let global = self.enforced(&target).find(|applied| self.part_id(&target, *applied) == bucket);
-        global.is_some_and(|global| self.blocking_before_loan(&target, global).is_some())
+        let Some(global) = self.enforced(&target).find(|it| self.part_id(&target, *it) == bucket) else { return false };
+        let blocks = |other: AppliedLimit| other.limit != global.limit && !self.allows(&target, other, NEWCOMER);
+        if needs_loans {
+            self.enforced(&target).any(blocks)
+        } else {
+            self.blocking_before_loan(&target, global).is_some()
+        }
     }
 
     pub(super) fn whole_bucket_of(&self, target: &Target, applied: AppliedLimit, cx: &mut Context) -> WholeBucket {

@@ -9,9 +9,9 @@ use willow_model::Id;
 use super::{
     channel_order::{ChannelOrder, Rank},
     limit_turns::{next_of_each_weight, stop_under_limit, turn_after},
-    overtaking::next_to_reserve,
+    overtaking::{move_if_blocked_beside, next_to_reserve},
     picker::Picker,
-    polls::{passed_channel, show_to_polls},
+    polls::{has_waiting_worker, passed_channel, show_to_polls},
     waiting_claims::{entry_without_claim, join_wait_queue},
 };
 use crate::{
@@ -112,6 +112,20 @@ pub(super) fn reserve_after_request(
     };
     if let Some((slot, bucket)) = next {
         join_wait_queue(queues, slot, bucket, limiter, cx);
+    }
+}
+
+/// Other partitions want the capacity that heavy items wait for. Those that another limit blocks move there, as if an item had passed them here.
+/// If it is global, they mostly just get its loan, and come back. If they are in the way there, too, they soon have moved often enough to reserve.
+pub(super) fn move_blocked_beside_loan(queues: &mut Queues, bucket: Id, limiter: &mut Limiter, cx: &mut Context) {
+    let Some(whole) = limiter.whole_bucket_around(bucket, 0, cx) else { return };
+    for slot in queues.heavy_channels.blocked_by(bucket).take(COMPARED).collect::<Vec<_>>() {
+        if !cx.work.is_spent()
+            && entry_without_claim(queues, slot, cx).is_some()
+            && has_waiting_worker(queues, slot, cx)
+        {
+            move_if_blocked_beside(queues, slot, std::slice::from_ref(&whole), None, limiter, cx);
+        }
     }
 }
 

@@ -18,7 +18,7 @@ use super::{
     blocked_sets::open_blocked_set,
     consumer_groups::Taker,
     contention::{Opening, serve_in_order},
-    heavy_items::reserve_after_request,
+    heavy_items::{move_blocked_beside_loan, reserve_after_request},
     open_sets::open_sets,
     oversized_items::start_oversized_rechecks,
     overtaking::reserve_before_increment,
@@ -101,6 +101,10 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         }
         while let Some((queue, blocked_by)) = queues.blocked_sets.take_stranded(cx) {
             open_blocked_set(queues, queue, blocked_by, limiter, cx);
+        }
+        // Before their sets open, which makes them forget what has blocked them.
+        for bucket in limiter.passed_elsewhere() {
+            move_blocked_beside_loan(queues, bucket, limiter, cx);
         }
         for watches in limiter.take_buckets_with_capacity(cx).chunk_by(|one, other| one.0 == other.0) {
             partly_open.extend(open_sets(queues, watches, limiter, cx));

@@ -305,7 +305,7 @@ impl WaitingClaims {
 }
 
 /// The position of a channel in the wait queues.
-pub(super) fn claim_of(queues: &Queues, slot: Slot<Channel>) -> Option<WaiterId> {
+pub(in crate::queue) fn claim_of(queues: &Queues, slot: Slot<Channel>) -> Option<WaiterId> {
     queues.channel_row(slot).limit_history.as_ref()?.waiter
 }
 

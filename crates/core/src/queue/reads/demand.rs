@@ -16,6 +16,7 @@ use crate::{
             channel_order::ChannelOrder,
             consumer_groups::{Taker, channel_query},
             polls::is_polled,
+            waiting_claims::claim_of,
         },
         state::{
             query_taints::tolerates,
@@ -60,7 +61,10 @@ impl WorkerDemand<'_> {
                 is_polled(queues, channel)
                     || self.wants_any(queues.channel_row(channel).queue, std::iter::once(channel))
             }),
-            BlockedWork::Watch(bucket, weight) => {
+            BlockedWork::Watch(bucket, weight) | BlockedWork::WatchWithLoans(bucket, weight) => {
+                // A channel with a claim does not move.
+                let needs_loans =
+                    |slot| matches!(items, BlockedWork::WatchWithLoans(..)) && claim_of(queues, slot).is_none();
                 let next = |from| queues.blocked_sets.next_watcher((bucket, weight), from);
                 std::iter::successors(next(Slot::MIN), |queue| next(queue.next())).any(|queue| {
                     let set = queues.state(queue).pools.blocked_set(BlockedBy::Limit { bucket, weight });
@@ -69,7 +73,7 @@ impl WorkerDemand<'_> {
                     let could_use = |slot: &Slot<Channel>| {
                         weight < 2
                             || !limiter.is_blocked_beside_loan(
-                                bucket,
+                                (bucket, needs_loans(*slot)),
                                 (&queues.counter_of(*slot), &queues.demand_of(*slot)),
                                 now_ms,
                             )

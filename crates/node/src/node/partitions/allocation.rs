@@ -227,12 +227,15 @@ impl Round {
     }
 
     /// Also notes whose items are passed for lack of a waiting worker: they get no loan, or lose one that they have not used.
+    /// Items that hold others back although they lack another loan, too, are told the same, and then wait for that one first.
     fn into_loans(self) -> Vec<Loan> {
         let has_lent = self.parts.iter().any(|part| part.is_served);
+        let waiting = self.parts.iter().filter(|part| !part.is_served && part.borrower.usage.need > 0).count();
         let loan_of = |Part { borrower, mut loan, protected, is_served, .. }| {
             let usage = borrower.usage;
             loan.terms.protected = protected;
             loan.terms.is_passed = has_lent && !is_served && usage.is_need_of_item && usage.has_no_waiter
+                || usage.lacks_other_loan && !is_served && waiting > 1
                 || borrower.has_idle_items && loan.amount < usage.loan;
             loan
         };

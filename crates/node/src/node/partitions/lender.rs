@@ -37,6 +37,8 @@ const TURN_MIN_MS: u64 = 500;
 const TURN_MAX_MS: u64 = 2_000;
 /// A partition that uses the whole limit goes this many turns to the back, and others in proportion. So their parts even out.
 const TURNS_FOR_WHOLE_LIMIT: u64 = 4;
+/// How soon items that lack another loan are told again to wait for it. Each time takes a write, and they may not be able to move.
+const PASSED_AGAIN_MS: u64 = 500;
 /// The longest pause between two rounds while requests wait. It is a tenth of the time since the last change.
 const POLL_MAX_MS: u64 = 200;
 /// How long one read waits while no partition asks for anything.
@@ -89,6 +91,8 @@ struct Grant {
     is_for_item: bool,
     /// The same as `at_ms` for a loan that only increments may use. That uses up no turn of the partition's items.
     for_increments_ms: u64,
+    /// When the partition was last told that its items are passed.
+    passed_ms: u64,
 }
 
 /// The result of an exchange.
@@ -237,6 +241,9 @@ impl Lender {
                 _ => {}
             }
             usage.loan = usage.loan.max(loan.amount);
+            if loan.terms.is_passed {
+                grant.passed_ms = now_ms;
+            }
             account.new_loans.push((bucket.clone(), usage.id, loan));
         }
     }
@@ -313,6 +320,8 @@ impl Account {
         let serves_itself = usage.terms.only_for.is_none() && usage.need <= usage.loan;
         let served_ms = if serves_itself { grant.at_ms.max(terms.now_ms.saturating_sub(turn_ms)) } else { grant.at_ms };
         let part = (usage.used as f64 / usage.limit.max(1) as f64).min(1.0);
+        let lacks_other_loan = usage.lacks_other_loan && terms.now_ms >= grant.passed_ms + PASSED_AGAIN_MS;
+        let usage = BucketUsage { lacks_other_loan, ..usage };
         (report.limits_defined == Some(terms.limits_defined)).then_some(Borrower {
             usage: if self.is_down { BucketUsage { need: 0, starving: None, ..usage } } else { usage },
             turn_ms: served_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64,

@@ -61,15 +61,16 @@ fn failure_94_nothing_is_reserved_for_an_item_that_no_worker_waits_for() {
 }
 
 #[test]
-fn a_reservation_ends_when_another_limit_begins_to_block_its_item() {
-    for (keys, window_ms) in [("tenant=t0", None), ("tenant=t0", Some(3_600_000)), ("budget=1", Some(3_600_000))] {
-        catches(&[], || async {
+fn failure_174_a_reservation_ends_when_another_limit_begins_to_block_its_item() {
+    for (keys, window_ms) in ["tenant=t0", "budget=1"].into_iter().flat_map(|it| [(it, None), (it, Some(3_600_000))]) {
+        let is_alike = keys == "budget=1" && window_ms.is_none();
+        catches(if is_alike { &[Bug::OtherLoanNeverTried] } else { &[] }, || async {
             let (_cluster, shop) = partitioned(1, 1).await;
             shop.change(isolate(0)).await;
             shop.run(global(Limit::At(4))).await;
             let limit = Limit::new(Some(4), window_ms);
             shop.run(CreateRule { name: "other".into(), key_values: key_values(keys), ..global(limit) }).await;
-            let mut items = enqueue([(0, 1), (1, 2), (1, 3)]);
+            let mut items = enqueue([(0, 1), (1, 2), (1, 3), (1, 4), (1, 5)]);
             (items.items[0].options.weight, items.items[0].key_values) =
                 (Some(4), key_values("pool=all tenant=t0 budget=1"));
             shop.run(items).await;
@@ -77,10 +78,11 @@ fn a_reservation_ends_when_another_limit_begins_to_block_its_item() {
             assert_eq!(light(0).await, 1);
             let others = async {
                 sleep_ms(2_000).await;
-                assert_eq!(light(1_000).await, 0, "{keys}: it is reserved");
+                // There, items pass until the heavy one has moved between its limits often enough. `starvation` tests that it ends.
+                assert!(is_alike || light(1_000).await == 0, "{keys}: it is reserved");
                 let tenant = if keys == "budget=1" { "tenant=t1 budget=1" } else { keys };
                 shop.run(Increment { key_values: key_values(tenant), ..hold(0, 5_000) }).await;
-                light(10_000).await == 1
+                light(10_000).await + light(5_000).await + light(5_000).await == 3
             };
             join(others, shop.run(only(r#"tenant = "t0""#, 25_000))).await.0
         });
