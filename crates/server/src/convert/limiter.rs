@@ -288,7 +288,7 @@ pub(crate) fn holder(holder: Holder) -> LimitHolder {
             expires_in_ms: Some(expires_in_ms),
             ..nothing
         },
-        HolderKind::Hold { expires_in_ms, owner, held_for_ms } => {
+        HolderKind::Hold { expires_in_ms, owner, held_for_ms, id: _ } => {
             let consumer = owner.map(Into::into);
             LimitHolder {
                 kind: LimitHolderKind::Hold,

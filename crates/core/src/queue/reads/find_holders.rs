@@ -5,6 +5,7 @@ use willow_model::{Id, KeyValues, Kind, Origin, ValueRef, reserved};
 
 use super::Services;
 use crate::{
+    Feature,
     answer::{Answer, Answered, Lookup, Step},
     ids::queue_id,
     limiter::{NamedBucket, UsersHold},
@@ -67,6 +68,9 @@ pub enum HolderKind {
         /// Time since it started, in ms.
         #[serde(rename = "+7 held_for_ms")]
         held_for_ms: Option<u64>,
+        /// Its id, which lets anybody release it, so no response has it.
+        #[serde(rename = "+23 id")]
+        id: Option<Id>,
     },
     /// Increments without a lease.
     Counter,
@@ -97,9 +101,10 @@ impl Answer for FindHolders {
             let held = |amount, kind| Holder { key_values: user.key_values.clone(), amount, kind };
             search.holders.extend(in_flight_under(space.queues, &user.key_values, user.unit.as_deref(), lookup.now_ms));
             let expires_in_ms = |ends_ms: u64| ends_ms.saturating_sub(lookup.now_ms);
-            let hold = |UsersHold { amount, since_ms, expires_ms, owner, .. }| {
+            let hold = |UsersHold { id, amount, since_ms, expires_ms, owner, .. }| {
                 let held_for_ms = since_ms.map(|since_ms| lookup.now_ms.saturating_sub(since_ms));
-                held(amount, HolderKind::Hold { expires_in_ms: expires_in_ms(expires_ms), owner, held_for_ms })
+                let id = lookup.version.has(Feature::BestItemFirst).then_some(id);
+                held(amount, HolderKind::Hold { expires_in_ms: expires_in_ms(expires_ms), owner, held_for_ms, id })
             };
             search.holders.extend(user.holds.into_iter().map(hold));
             search.holders.extend((user.free > 0).then(|| held(user.free, HolderKind::Counter)));

@@ -1,12 +1,12 @@
 //! Reads that say why something waits. A partition blames each global limit for which it lacks a loan. So the read is repeated
 //! with the total usage of the limits that it has named, until it names no new one.
 
-use willow_core::chain::{Awaited, Chain, End, Link, Party, PartyKind};
+use willow_core::chain::{Awaited, Chain, End, GetHoldingChain, Link, Party, PartyKind};
 use willow_core::limiter::{BucketView, NamedBucket};
 use willow_core::partition::{PartitionMap, TotalUsage};
 use willow_core::queue::{CauseKind, FindHolders, GetOverview, Holder, HolderKind, Overview};
 use willow_core::{Read, ReadReply};
-use willow_model::{Id, KeyValues};
+use willow_model::{Holding, Id, KeyValues};
 use willow_query::{Filter, Op, Query};
 
 use super::{
@@ -123,15 +123,33 @@ impl Router {
         if let Some(Holder { key_values, kind, .. }) =
             holders.into_iter().flatten().next().filter(|_| view.limit.per_ms().is_none())
         {
-            let (kind, name, for_ms) = match kind {
+            let (kind, name, for_ms, holding) = match kind {
                 HolderKind::Item { queue, item, consumer, held_for_ms, .. } => {
-                    (PartyKind::Item { queue, item, key_values }, consumer, held_for_ms)
+                    (PartyKind::Item { queue, item, key_values }, consumer, held_for_ms, Some(Holding::Item(item)))
                 }
-                HolderKind::Hold { owner, held_for_ms, .. } => (PartyKind::Hold(key_values), owner, held_for_ms),
-                HolderKind::Counter => (PartyKind::Counter(key_values), None, None),
+                HolderKind::Hold { owner, held_for_ms, id, .. } => {
+                    (PartyKind::Hold(key_values), owner, held_for_ms, id.map(Holding::Hold))
+                }
+                HolderKind::Counter => (PartyKind::Counter(key_values), None, None, None),
             };
-            (*party, chain.end) = (Some(Party { kind, name, for_ms }), End::TooLong);
+            chain.end = match (holding, &kind) {
+                (Some(holding), _) => self.end_at(map, holding).await?,
+                (None, PartyKind::Counter(_)) => End::Unnamed,
+                (None, _) => End::TooLong,
+            };
+            *party = Some(Party { kind, name, for_ms });
         }
         Ok(())
+    }
+
+    /// How a chain ends at a holder, whose calls may wait in any partition.
+    async fn end_at(&self, map: &PartitionMap, holding: Holding) -> Result<End> {
+        let parts = self.read_each(&all(map), GetHoldingChain { holding }).await?;
+        let mut ends = parts.iter().map(|part| if part.links.is_empty() { part.end } else { End::TooLong });
+        Ok(ends
+            .clone()
+            .find(|end| *end == End::TooLong)
+            .or_else(|| ends.find(|end| *end != End::Works))
+            .unwrap_or(End::Works))
     }
 }

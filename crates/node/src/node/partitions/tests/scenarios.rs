@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::{join, join_all};
-use willow_core::chain::GetItemChain;
-use willow_core::limiter::{Limit, SetLoans};
+use willow_core::chain::{End, GetItemChain};
+use willow_core::limiter::{Increment, Limit, SetLoans};
 use willow_core::partition::{PartitionCommand, PlanChange};
 use willow_core::queue::{CauseKind, GetOverview, GetQueue, QueryItems};
 use willow_model::bugs::Bug;
@@ -207,8 +207,9 @@ fn a_global_limit_is_blamed_only_when_it_is_full() {
         let (chain, overview) = (GetItemChain { queue: queue(), item }, GetOverview { queues: None });
         assert_eq!(shop.read(chain.clone()).await.links, []);
         assert!(matches!(shop.read(overview.clone()).await.causes[0].kind, CauseKind::NoWorker { .. }));
-        shop.run(hold(1, 0)).await;
-        assert!(shop.read(chain).await.links[0].party.is_some());
+        shop.run(Increment { owner: Some("idle".into()), ..hold(1, 0) }).await;
+        let chain = shop.read(chain).await;
+        assert_eq!((chain.links[0].party.is_some(), chain.end), (true, End::Works));
         matches!(&shop.read(overview).await.causes[0].kind, CauseKind::Limit(view) if view.used == 1)
     });
 }
