@@ -37,7 +37,7 @@ pub(in crate::queue) fn pass_on_turns(queues: &mut Queues, item: Slot<Item>, lim
     }
     let Some((next, bucket)) = successor(queues, slot, limiter, cx) else { return };
     queues.waiting_claims.forget_limits(&mut queues.channels, slot);
-    queues.waiting_claims.update(&mut queues.channels, next, |it| {
+    queues.waiting_claims.change_limit_history(&mut queues.channels, next, bucket, |it| {
         let (changes, missed_polls) = (it.changes.max(old.changes), it.missed_polls.max(old.missed_polls));
         // Its claim lapses when the old one would have. Otherwise, a worker that has left could keep capacity idle for ever.
         *it = LimitHistory { bucket, changes, missed_polls, passed_by: None, stays_listed: false, ..old };
@@ -47,26 +47,34 @@ pub(in crate::queue) fn pass_on_turns(queues: &mut Queues, item: Slot<Item>, lim
     }
 }
 
-/// The most urgent channel of the same queue that waits for one of the same buckets, and that bucket. A worker waits for both channels,
-/// or for neither.
+/// A channel of the same queue that needs one of the same buckets, and that bucket: the most urgent one that waits for it, or else a new one
+/// that no worker has tried yet. A worker waits for both channels, or for neither.
 fn successor(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut Context) -> Option<(Slot<Channel>, Id)> {
     let queue = queues.channel_row(slot).queue;
-    let mut others = Vec::new();
-    for bucket in limiter.buckets_to_watch(&queues.counter_of(slot), &queues.demand_of(slot), cx) {
+    let buckets_of =
+        |slot, cx: &mut Context| limiter.buckets_to_watch(&queues.counter_of(slot), &queues.demand_of(slot), cx);
+    let (buckets, pools, mut others) = (buckets_of(slot, cx), &queues.state(queue).pools, Vec::new());
+    for &bucket in &buckets {
         let list = [(bucket, u64::MAX)];
-        let pools = queues.state(queue).pools.searched_in(Some(&list), true).take(LOOKED_AT);
-        let blocked = pools.flat_map(|(_, pool)| pool.in_order(ChannelOrder::Priority).iter().take(LOOKED_AT));
+        let listed = pools.searched_in(Some(&list), true).take(LOOKED_AT);
+        let blocked = listed.flat_map(|(_, pool)| pool.in_order(ChannelOrder::Priority).iter().take(LOOKED_AT));
         let released = queues.waiting_claims.released(bucket, queue).take_while(|(of, _)| *of == queue).take(LOOKED_AT);
-        others.extend(blocked.map(|rank| rank.2).chain(released.map(|(_, it)| it)).map(|other| (other, bucket)));
+        let waiting = blocked.map(|rank| rank.2).chain(released.map(|(_, it)| it));
+        others.extend(waiting.map(|other| (other, Some(bucket))));
     }
+    let ready = pools.searched(true).take_while(|(key, _)| key.blocked_by.is_none());
+    let newest = ready.flat_map(|(_, pool)| pool.in_order(ChannelOrder::Oldest).iter().rev().take(LOOKED_AT));
+    others.extend(newest.map(|rank| (rank.2, None)));
     cx.work.spend(others.len());
     others.retain(|(other, _)| *other != slot && can_expire(queues, *other));
-    others.sort_by_cached_key(|(other, _)| rank_of(queues, *other));
+    others.sort_by_cached_key(|(other, bucket)| (bucket.is_none(), rank_of(queues, *other)));
     let is_awaited = has_waiting_worker(queues, slot, cx);
-    others.into_iter().take(LOOKED_AT).find(|(other, _)| {
-        entry_without_claim(queues, *other, cx).is_some_and(|entry| !entry.is_oversized)
-            && has_waiting_worker(queues, *other, cx) == is_awaited
-            && !is_crowded_out(queues, *other, limiter, cx)
+    others.into_iter().take(LOOKED_AT).find_map(|(other, bucket)| {
+        let bucket = bucket.or_else(|| buckets_of(other, cx).into_iter().find(|it| buckets.contains(it)))?;
+        let can_take_over = entry_without_claim(queues, other, cx).is_some_and(|entry| !entry.is_oversized)
+            && has_waiting_worker(queues, other, cx) == is_awaited
+            && !is_crowded_out(queues, other, limiter, cx);
+        can_take_over.then_some((other, bucket))
     })
 }
 

@@ -263,7 +263,7 @@ impl WaitingClaims {
         }
     }
 
-    fn change_limit_history(
+    pub(super) fn change_limit_history(
         &mut self,
         channels: &mut Table<Channel>,
         slot: Slot<Channel>,

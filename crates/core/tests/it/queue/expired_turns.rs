@@ -68,6 +68,19 @@ fn a_worker_that_polls_gets_an_item() {
 }
 
 #[test]
+fn it_does_so_even_if_no_item_lives_from_one_poll_to_the_next() {
+    for (order, weight) in orders().into_iter().flat_map(|order| [1, 3].map(|it| (order.clone(), it))) {
+        let mut number = 0;
+        let ended = ended_until(Polled::Expiring, Others::Wait, &order, |bench| {
+            number += 1;
+            bench.enqueue(brief(number, (1200, weight)));
+            number % 3 == 0 && !bench.take(request("polled", &order, 0)).is_empty()
+        });
+        assert!(ended <= 14 * 3, "{order:?}, {weight}: {ended}");
+    }
+}
+
+#[test]
 fn a_worker_that_waits_gets_one_after_100_have_overtaken_under_each_limit() {
     for (order, shape) in orders().into_iter().flat_map(|order| SHAPES.map(|it| (order.clone(), it))) {
         let ended = ended_before_wait(shape, &order);
