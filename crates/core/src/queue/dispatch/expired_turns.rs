@@ -1,5 +1,7 @@
 //! Lost turns are counted for each channel, and a channel goes with its last item. If items expire faster than they start, the first one
-//! is always about to expire, so none would ever get a reservation, or live to use it. So the next item that can expire takes over.
+//! is always about to expire, so none would ever get a reservation, or live to use it. So a similar item that can expire takes over.
+
+use std::cmp::Reverse;
 
 use willow_model::{
     Id,
@@ -17,7 +19,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         Queues,
-        state::rows::{Channel, Item, LimitHistory, State},
+        state::rows::{Channel, Item, LimitHistory, QueueRow, State},
     },
     table::Slot,
 };
@@ -47,35 +49,51 @@ pub(in crate::queue) fn pass_on_turns(queues: &mut Queues, item: Slot<Item>, lim
     }
 }
 
-/// A channel of the same queue that needs one of the same buckets, and that bucket: the most urgent one that waits for it, or else a new one
-/// that no worker has tried yet. A worker waits for both channels, or for neither.
+/// The most similar channel of the same queue that needs one of the same buckets, and that bucket. A lighter one, or one under fewer limits,
+/// would use up the turns without needing them. A worker waits for both channels, or for neither.
 fn successor(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut Context) -> Option<(Slot<Channel>, Id)> {
-    let queue = queues.channel_row(slot).queue;
     let buckets_of =
         |slot, cx: &mut Context| limiter.buckets_to_watch(&queues.counter_of(slot), &queues.demand_of(slot), cx);
-    let (buckets, pools, mut others) = (buckets_of(slot, cx), &queues.state(queue).pools, Vec::new());
-    for &bucket in &buckets {
+    let (channel, buckets) = (queues.channel_row(slot), buckets_of(slot, cx));
+    let mut others = candidates(queues, channel.queue, &buckets);
+    cx.work.spend(others.len());
+    others.retain(|(other, _)| *other != slot && can_expire(queues, *other));
+    let amount_of = |slot| queues.demand_of(slot).of(channel.blocking_unit.as_deref());
+    let amount = amount_of(slot);
+    others.sort_by_cached_key(|&(other, bucket)| {
+        // They probably have the same workers.
+        let theirs = &queues.channel_row(other).key_values;
+        let other_values = channel.key_values.iter().filter(|(key, value)| theirs.get(key) != Some(*value)).count();
+        (amount.abs_diff(amount_of(other)), other_values, bucket.is_none(), rank_of(queues, other))
+    });
+    let is_awaited = has_waiting_worker(queues, slot, cx);
+    let possible = others.into_iter().take(LOOKED_AT).filter_map(|(other, bucket)| {
+        let can_take_over = entry_without_claim(queues, other, cx).is_some_and(|entry| !entry.is_oversized)
+            && has_waiting_worker(queues, other, cx) == is_awaited
+            && !is_crowded_out(queues, other, limiter, cx);
+        let mut shared = can_take_over.then(|| buckets_of(other, cx))?;
+        shared.retain(|it| buckets.contains(it));
+        let is_far_off = amount.abs_diff(amount_of(other)) >= amount.min(amount_of(other)).max(1);
+        Some(((is_far_off, Reverse(shared.len())), (other, bucket.or(shared.first().copied())?)))
+    });
+    possible.min_by_key(|(difference, _)| *difference).map(|(_, successor)| successor)
+}
+
+/// The most urgent channels that wait for these buckets, each with its bucket, and the newest ones that no worker has tried yet.
+fn candidates(queues: &Queues, queue: Slot<QueueRow>, buckets: &[Id]) -> Vec<(Slot<Channel>, Option<Id>)> {
+    let (pools, mut found) = (&queues.state(queue).pools, Vec::new());
+    for &bucket in buckets {
         let list = [(bucket, u64::MAX)];
         let listed = pools.searched_in(Some(&list), true).take(LOOKED_AT);
         let blocked = listed.flat_map(|(_, pool)| pool.in_order(ChannelOrder::Priority).iter().take(LOOKED_AT));
         let released = queues.waiting_claims.released(bucket, queue).take_while(|(of, _)| *of == queue).take(LOOKED_AT);
         let waiting = blocked.map(|rank| rank.2).chain(released.map(|(_, it)| it));
-        others.extend(waiting.map(|other| (other, Some(bucket))));
+        found.extend(waiting.map(|other| (other, Some(bucket))));
     }
     let ready = pools.searched(true).take_while(|(key, _)| key.blocked_by.is_none());
     let newest = ready.flat_map(|(_, pool)| pool.in_order(ChannelOrder::Oldest).iter().rev().take(LOOKED_AT));
-    others.extend(newest.map(|rank| (rank.2, None)));
-    cx.work.spend(others.len());
-    others.retain(|(other, _)| *other != slot && can_expire(queues, *other));
-    others.sort_by_cached_key(|(other, bucket)| (bucket.is_none(), rank_of(queues, *other)));
-    let is_awaited = has_waiting_worker(queues, slot, cx);
-    others.into_iter().take(LOOKED_AT).find_map(|(other, bucket)| {
-        let bucket = bucket.or_else(|| buckets_of(other, cx).into_iter().find(|it| buckets.contains(it)))?;
-        let can_take_over = entry_without_claim(queues, other, cx).is_some_and(|entry| !entry.is_oversized)
-            && has_waiting_worker(queues, other, cx) == is_awaited
-            && !is_crowded_out(queues, other, limiter, cx);
-        can_take_over.then_some((other, bucket))
-    })
+    found.extend(newest.map(|rank| (rank.2, None)));
+    found
 }
 
 /// Any other item lives long enough to count its own turns.

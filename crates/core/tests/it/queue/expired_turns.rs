@@ -89,6 +89,30 @@ fn a_worker_that_waits_gets_one_after_100_have_overtaken_under_each_limit() {
 }
 
 #[test]
+fn light_items_that_expire_do_not_use_up_the_turns_of_heavy_ones() {
+    for order in orders() {
+        let mut workers = Workers::new(limited_to(3), vec![request("polled", &order, 3_600_000); 2]);
+        for number in 0..200 {
+            for (name, weight) in [("light", 1), ("heavy", 3)].into_iter().take(if number < 5 { 1 } else { 2 }) {
+                let new = item(&format!("pool=db kind=polled tenant=p n={}", 2 * number + weight / 2), name);
+                workers
+                    .bench
+                    .enqueue(NewItem { expires_in_ms: Some(1400), ..with(new, |it| it.weight = Some(weight)) });
+                workers.bench.logged.pass(250);
+                workers.receive();
+            }
+            if number % 3 == 2 {
+                let done = workers.running.remove(0);
+                workers.bench.ack(&done);
+                workers.receive();
+            }
+        }
+        let starts = ["light", "heavy"].map(|name| workers.starts.iter().filter(|it| *it == name).count());
+        assert!(starts.iter().all(|starts| *starts >= 5), "{order:?}: {starts:?}");
+    }
+}
+
+#[test]
 fn failure_171_the_scenarios_catch_turns_that_expire_with_their_item() {
     bugs::switch(Some(Bug::TurnsExpire));
     let polled = ended_before_poll(SHAPES[1], Others::Wait, &Order::Priority);
