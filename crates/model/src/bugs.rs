@@ -270,6 +270,8 @@ pub enum Bug {
     ReclaimedIsLentAgain,
     /// Partitions: a heavy item reserves one loan without finding out whether it could get the others.
     OtherLoanNeverTried,
+    /// Queue: an urgent item uses up the reservation of a heavier one in its channel.
+    UrgentItemUsesReservation,
 }
 
 impl Bug {

@@ -152,6 +152,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::EachChannelReserves
         | Bug::ReclaimedIsLentAgain
         | Bug::OtherLoanNeverTried
+        | Bug::UrgentItemUsesReservation
         | Bug::LearnerPromotedEarly => &[],
     }
 }

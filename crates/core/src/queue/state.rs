@@ -30,6 +30,7 @@ pub(super) mod queues;
 pub(super) mod receipts;
 pub(super) mod recent;
 pub(super) mod records;
+mod reserved_item;
 pub(super) mod returned_items;
 pub(crate) mod rows;
 pub(crate) mod schedules;

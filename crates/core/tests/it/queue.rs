@@ -27,6 +27,7 @@ mod picks;
 mod polls;
 mod preemption;
 pub(crate) mod random_model;
+mod reserved_items;
 mod search;
 pub(crate) mod shares;
 mod startable;

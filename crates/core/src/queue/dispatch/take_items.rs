@@ -24,7 +24,7 @@ use super::{
     picker::{Pick, Picker},
     polls::kept_channel,
     sides::{Candidate, is_served},
-    waiting_claims::{claim_of, note_denial},
+    waiting_claims::{claim_of, note_denial, renew_claim, unused_claim},
 };
 use crate::{
     Context, Feature,
@@ -36,7 +36,7 @@ use crate::{
         Queues,
         state::{
             pauses::pause_of,
-            rows::{BlockedBy, Channel, ChannelScan, Item, QueueRow, State},
+            rows::{BlockedBy, Channel, ChannelScan, Item, LimitHistory, QueueRow, State},
         },
     },
     table::{Slot, Table},
@@ -190,6 +190,7 @@ pub(in crate::queue) fn take_items(
             }
         };
         cx.work.spend(DELIVERED);
+        let unused = unused_claim(queues, channel, cx);
         has_claimed |= queues.waiting_claims.forget_limits(&mut queues.channels, channel).is_some();
         queues.channel_mut(channel).state.counter = Some(counter);
         let stop = takes_turn.then(|| picker.stop_from(picker.cursor, queues.channel_row(picked)));
@@ -198,11 +199,7 @@ pub(in crate::queue) fn take_items(
             debug_assert!(false, "a channel in a pool has an item to deliver");
             break;
         };
-        queues.update_channel(channel, limiter, cx);
-        if let Some(bucket) = list.filter(|_| queues.channel_row(channel).items() > 1) {
-            queues.waiting_claims.keep_listed(&mut queues.channels, channel, bucket);
-        }
-        want_back_if_wanted(queues, channel, limiter, cx);
+        place_after_start(queues, channel, (unused, list), limiter, cx);
         picker.took(channel, queues.channels.get(channel), stop);
         if channel != picked {
             picker.forget_found();
@@ -222,6 +219,22 @@ pub(in crate::queue) fn take_items(
         withdraw_polled_owners(queues, queue, dequeue, limiter, cx);
     }
     taken
+}
+
+/// An item has started. The rest of its channel keeps a claim that it has not used, and stays in the list of a bucket.
+fn place_after_start(
+    queues: &mut Queues,
+    channel: Slot<Channel>,
+    (unused, list): (Option<LimitHistory>, Option<Id>),
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    queues.update_channel(channel, limiter, cx);
+    unused.into_iter().for_each(|history| renew_claim(queues, channel, history, limiter, cx));
+    if let Some(bucket) = list.filter(|_| queues.channel_row(channel).items() > 1) {
+        queues.waiting_claims.keep_listed(&mut queues.channels, channel, bucket);
+    }
+    want_back_if_wanted(queues, channel, limiter, cx);
 }
 
 /// Tries the picked channel, or one that goes before it. Returns which, and whether this uses up the turn of the picked one.

@@ -12,7 +12,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use willow_model::Id;
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
+};
 
 use super::{
     blocked_lists::awaited_by,
@@ -400,6 +403,29 @@ pub(super) fn join_wait_queue_at(
     }
     let join = |history: &mut LimitHistory| (history.waiter, history.is_unwanted) = (Some(waiter), false);
     queues.waiting_claims.change_limit_history(&mut queues.channels, slot, bucket, join);
+}
+
+/// The history of a channel whose next item starts without needing the limit that its claim has waited for. That was for another item.
+pub(super) fn unused_claim(queues: &Queues, slot: Slot<Channel>, cx: &Context) -> Option<LimitHistory> {
+    let channel = queues.channel_row(slot);
+    let history = channel.limit_history.as_deref().filter(|history| history.waiter.is_some())?;
+    let is_unused = !channel.is_blocked_at_zero && queues.demand_of(slot).of(channel.blocking_unit.as_deref()) == 0;
+    (is_unused && cx.has(Feature::BestItemFirst) && !bugs::is_on(Bug::UrgentItemUsesReservation)).then_some(*history)
+}
+
+/// Gives an [`unused_claim`] to the next item, at the same position.
+pub(super) fn renew_claim(
+    queues: &mut Queues,
+    slot: Slot<Channel>,
+    old: LimitHistory,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    if let Some(claim) = old.waiter.filter(|_| entry_without_claim(queues, slot, cx).is_some()) {
+        let renewed = LimitHistory { waiter: None, position: None, ..old };
+        queues.waiting_claims.change_limit_history(&mut queues.channels, slot, old.bucket, |it| *it = renewed);
+        join_wait_queue_at(queues, slot, (old.bucket, claim), limiter, cx);
+    }
 }
 
 /// Cancels the waiting claims of the channels that a new pause stops, so that no capacity is kept for them. Those that the entry

@@ -86,6 +86,7 @@ impl Queues {
     /// After a change of a channel: counts the items that wait, and puts the channel where it belongs.
     pub(in crate::queue) fn update_channel(&mut self, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
         count_waiting_items_of(&self.queues, &self.channels, slot, limiter, cx);
+        self.keep_reserved_item_first(slot, cx);
         self.place_channel(slot, limiter);
     }
 
