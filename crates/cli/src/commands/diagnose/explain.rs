@@ -165,7 +165,8 @@ pub(in crate::commands) fn print_more<'a>(
 fn workers(in_flight: u64, queue: &str) -> String {
     match in_flight {
         0 => {
-            format!("no worker is processing this queue; `willow item work {} -- COMMAND` starts a worker", word(queue))
+            let start = format!("`willow item work {} -- COMMAND` starts a worker", word(queue));
+            format!("no worker has an item of this queue or waits for one, though one may be polling; {start}")
         }
         1 => "1 item of this queue is in flight, so its workers may be busy, or want something else".to_owned(),
         _ => {

@@ -508,6 +508,8 @@ pub(crate) async fn run_limit(client: &Client, verb: LimitVerb, output: &Output)
             true => eprintln!("{}", lookalikes::unlimited(client, &counted).await),
             false => {}
         }
+    } else if explanation.denied_by.is_empty() {
+        eprintln!("{what} {amount} would be refused by a rule that you may not see");
     } else {
         eprintln!("{what} {amount} would be refused by:");
         let (limits, holders) = (&explanation.denied_by, explain::holders_of(&explanation.denied_by));
