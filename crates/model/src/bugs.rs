@@ -272,6 +272,8 @@ pub enum Bug {
     OtherLoanNeverTried,
     /// Queue: an urgent item uses up the reservation of a heavier one in its channel.
     UrgentItemUsesReservation,
+    /// Queue: the claim of an item within its share has no position under its other limits.
+    OwnerWaitsForOneLimit,
 }
 
 impl Bug {

@@ -153,6 +153,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::ReclaimedIsLentAgain
         | Bug::OtherLoanNeverTried
         | Bug::UrgentItemUsesReservation
+        | Bug::OwnerWaitsForOneLimit
         | Bug::LearnerPromotedEarly => &[],
     }
 }

@@ -9,7 +9,7 @@ use willow_core::{
 use willow_model::bugs::{self, Bug};
 
 use super::{
-    contention::{add_share_of, limited_to, orders},
+    contention::{Workers, add_share_of, limited_to, orders},
     polls::gets_item,
 };
 use crate::support::{
@@ -274,6 +274,40 @@ fn a_limit_that_the_same_borrowers_fill_does_not_prevent_preemption() {
             assert_eq!(bench.handed().len(), 1);
         }
     }
+}
+
+/// The number of newer items that end under the second limit of an owner before it starts, at most 300.
+fn ended_before_owner() -> usize {
+    let mut bench = limited_to(10);
+    bench.rule("api", "api=true", 3);
+    let mut borrowers = lend(&mut bench, BORROWER);
+    bench.try_enqueue(vec![item("api=true team=n", "newer"); 3]);
+    let mut workers = Workers::new(bench, [r#"team = "n""#, OWNER].map(|query| request(query, 1, HOUR_MS)));
+    workers.bench.enqueue(with(item("pool=db api=true team=o", "own"), |it| it.priority = Some(1)));
+    workers.bench.try_enqueue(vec![item("api=true team=n", "newer"); 310]);
+    let has_started = |_: &usize| {
+        let done = workers.running.remove(0);
+        workers.bench.ack(&done);
+        workers.receive();
+        workers.bench.logged.pass(300);
+        for borrower in preempted(&mut workers.bench, &borrowers) {
+            borrowers.retain(|other| other.item != borrower.item);
+            workers.bench.release(&borrower);
+            workers.receive();
+        }
+        workers.starts.iter().any(|it| it == "own")
+    };
+    (0..300).find(has_started).unwrap_or(300)
+}
+
+#[test]
+fn failure_176_an_owner_gets_its_share_although_its_second_limit_stays_full() {
+    let ended = ended_before_owner();
+    assert!(ended <= 110, "{ended}");
+    bugs::switch(Some(Bug::OwnerWaitsForOneLimit));
+    let ended = ended_before_owner();
+    bugs::switch(None);
+    assert_eq!(ended, 300);
 }
 
 #[test]
