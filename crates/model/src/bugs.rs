@@ -274,6 +274,8 @@ pub enum Bug {
     UrgentItemUsesReservation,
     /// Queue: the claim of an item within its share has no position under its other limits.
     OwnerWaitsForOneLimit,
+    /// Queue: polls reserve again at once after a claim has lapsed whose capacity was not kept yet.
+    SlowPollsReserveAgain,
 }
 
 impl Bug {

@@ -154,6 +154,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::OtherLoanNeverTried
         | Bug::UrgentItemUsesReservation
         | Bug::OwnerWaitsForOneLimit
+        | Bug::SlowPollsReserveAgain
         | Bug::LearnerPromotedEarly => &[],
     }
 }

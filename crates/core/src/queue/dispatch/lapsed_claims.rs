@@ -8,7 +8,10 @@
 //! It cannot end as soon as no worker waits, because none does between two polls, or while a long poll is renewed. Once its capacity is
 //! [kept for a poll](super::polls), asking is not enough: a worker has to take the item.
 
-use willow_model::Id;
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
+};
 
 use super::{
     blocked_lists::awaited_by,
@@ -16,7 +19,7 @@ use super::{
     consumer_groups::Taker,
     overtaking::move_if_blocked_beside,
     picker::{Picker, wants},
-    polls::is_kept,
+    polls::{is_kept, is_polled},
     sides::find_taker,
     waiting_claims::{CHECK_EVERY_MS, LIMIT_CHANGES_MIN, claim_of, is_crowded_out},
 };
@@ -25,11 +28,14 @@ use crate::{
     limiter::Limiter,
     queue::{
         Queues, ROW_CHANGED,
-        state::rows::{BlockedBy, Channel, LimitHistory, QueueRow},
+        state::rows::{BlockedBy, Channel, QueueRow},
     },
     table::Slot,
     types::dequeue::Dequeue,
 };
+
+/// The number of polls that are ignored after a lapse doubles so often. Otherwise, many slow workers could take turns to keep a limit idle.
+const DOUBLINGS_MAX: u32 = 6;
 
 /// Checks the reservations that are due, as long as the entry has time.
 pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) {
@@ -43,10 +49,14 @@ pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter,
             queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = false);
         }
         if is_unwanted && was_unwanted || is_crowded_out(queues, slot, limiter, cx) {
+            let was_polled = is_unwanted && was_unwanted && is_polled(queues, slot);
+            let lapses = queues.channel_row(slot).limit_history.as_ref().map_or(0, |history| history.lapses);
             lapse(queues, slot, limiter, cx);
-            if is_kept {
-                let ignore = |it: &mut LimitHistory| (it.is_unwanted, it.ignored_polls) = (false, LIMIT_CHANGES_MIN);
-                queues.waiting_claims.update(&mut queues.channels, slot, ignore);
+            if is_kept || was_polled && !bugs::is_on(Bug::SlowPollsReserveAgain) {
+                queues.waiting_claims.update(&mut queues.channels, slot, |it| {
+                    (it.is_unwanted, it.ignored_polls) = (false, LIMIT_CHANGES_MIN << lapses);
+                    it.lapses = (lapses + 1).min(DOUBLINGS_MAX);
+                });
             }
         } else {
             queues.waiting_claims.check_again(&mut queues.channels, slot, is_unwanted, cx);

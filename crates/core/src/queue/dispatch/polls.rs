@@ -6,7 +6,7 @@
 //!  polls are denied it ten times, or once if that work was lighter ──► its claim joins the wait queue
 //!  the claim of a polled channel is ready                          ──► the Limiter keeps its capacity for the next poll
 //! ```
-//! Within the guarantee of a share, the first poll is enough. If no poll comes in time, the claim [lapses](super::lapsed_claims), and the next ten are ignored.
+//! Within the guarantee of a share, the first poll is enough. If no poll comes in time, the claim [lapses](super::lapsed_claims), and at least the next ten are ignored.
 //! Otherwise, a slow worker would keep the capacity idle after each of its polls, and never get it.
 
 use std::cell::LazyCell;

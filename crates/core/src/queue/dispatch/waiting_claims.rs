@@ -288,6 +288,7 @@ impl WaitingClaims {
             ignored_polls: 0,
             stays_listed: false,
             missed_polls: 0,
+            lapses: 0,
         };
         let history = channel.limit_history.get_or_insert_with(|| Box::new(first));
         history.bucket = bucket;

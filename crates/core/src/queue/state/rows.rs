@@ -197,7 +197,7 @@ pub(in crate::queue) struct LimitHistory {
     /// Whether its claim waits for a worker that polls.
     #[serde(rename = "+23 is_polled")]
     pub(in crate::queue) is_polled: bool,
-    /// So many polls reserve nothing, because none came for the capacity that was kept.
+    /// So many polls reserve nothing, because none came in time for its claim.
     #[serde(rename = "+23 ignored_polls")]
     pub(in crate::queue) ignored_polls: u32,
     /// Whether it returns to the list of the bucket with its next item, which has to wait for the one in flight.
@@ -206,6 +206,9 @@ pub(in crate::queue) struct LimitHistory {
     /// The turns that polls have lost for the channels which were first in their order, modulo ten.
     #[serde(rename = "+23 missed_polls")]
     pub(in crate::queue) missed_polls: u32,
+    /// How often its claim has lapsed because no poll came in time.
+    #[serde(rename = "+23 lapses")]
+    pub(in crate::queue) lapses: u32,
 }
 
 /// The metadata and taints of a channel.
