@@ -74,7 +74,7 @@ fn successor(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut C
         let mut shared = can_take_over.then(|| buckets_of(other, cx))?;
         shared.retain(|it| buckets.contains(it));
         let is_far_off = amount.abs_diff(amount_of(other)) >= amount.min(amount_of(other)).max(1);
-        Some(((is_far_off, Reverse(shared.len())), (other, bucket.or(shared.first().copied())?)))
+        Some(((is_far_off, Reverse(shared.len())), (other, bucket.or_else(|| shared.first().copied())?)))
     });
     possible.min_by_key(|(difference, _)| *difference).map(|(_, successor)| successor)
 }
