@@ -49,7 +49,9 @@ pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter,
             queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = false);
         }
         if is_unwanted && was_unwanted || is_crowded_out(queues, slot, limiter, cx) {
-            let was_polled = is_unwanted && was_unwanted && is_polled(queues, slot);
+            // Under a global limit, the capacity may have been idle for it without ever arriving here.
+            let is_borrowed = awaited_by(queues.channel_row(slot)).is_some_and(|bucket| limiter.is_borrowed(bucket));
+            let was_polled = is_unwanted && was_unwanted && is_borrowed && is_polled(queues, slot);
             let lapses = queues.channel_row(slot).limit_history.as_ref().map_or(0, |history| history.lapses);
             lapse(queues, slot, limiter, cx);
             if is_kept || was_polled && !bugs::is_on(Bug::SlowPollsReserveAgain) {

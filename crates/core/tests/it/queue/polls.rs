@@ -354,11 +354,11 @@ fn others_get_the_capacity_beside_what_is_kept() {
 }
 
 #[test]
-fn a_worker_that_comes_too_rarely_keeps_capacity_idle_after_one_request_in_eleven() {
+fn a_worker_that_comes_too_rarely_keeps_capacity_idle_ever_more_rarely() {
     for is_busy in [false, true] {
         let (mut workers, mut running) = with_kept_slot(limited_to(3));
         let mut idle = Vec::new();
-        for _ in 0..22 {
+        for _ in 0..33 {
             (0..30).for_each(|_| workers.bench.logged.pass(1000));
             workers.receive();
             running.append(&mut workers.running);
@@ -372,7 +372,7 @@ fn a_worker_that_comes_too_rarely_keeps_capacity_idle_after_one_request_in_eleve
             workers.receive();
             idle.push(workers.running.is_empty());
         }
-        assert_eq!(idle.iter().filter(|is_idle| **is_idle).count(), 2, "{idle:?}");
+        assert_eq!((0..idle.len()).filter(|at| idle[*at]).collect::<Vec<_>>(), [10, 31]);
         check_replay_and_restore(&mut workers.bench.logged, 2);
     }
 }
