@@ -274,7 +274,7 @@ pub enum Bug {
     UrgentItemUsesReservation,
     /// Queue: the claim of an item within its share has no position under its other limits.
     OwnerWaitsForOneLimit,
-    /// Queue: polls reserve again at once after a claim has lapsed whose capacity was not kept yet.
+    /// Queue: the first poll of each worker reserves, however many others have stayed away.
     SlowPollsReserveAgain,
 }
 

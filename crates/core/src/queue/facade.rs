@@ -421,8 +421,14 @@ impl Queues {
         super::dispatch::further_items::FurtherItems::with_busy_workers(self, None).by_claim()
     }
 
-    pub(crate) fn awaits_poll(&self, queue: Id, poll: &super::Dequeue, limiter: &Limiter) -> bool {
-        self.queues.slot(&queue).is_some_and(|queue| super::dispatch::polls::awaits_poll(self, (queue, poll), limiter))
+    pub(crate) fn awaits_poll(
+        &self,
+        queue: Id,
+        poll: &super::Dequeue,
+        limiter: &Limiter,
+        now_ms: u64,
+    ) -> Option<crate::types::dequeue::AwaitedPoll> {
+        super::dispatch::polls::awaits_poll(self, (self.queues.slot(&queue)?, poll), limiter, now_ms)
     }
 
     pub(crate) fn check_row(&self, kind: QueueRows, row: u64, key: &Key) -> Result<(), PartitionError> {

@@ -17,6 +17,7 @@ use crate::{
     partition_map::ValueHash,
     queue,
     space::partition::{PauseStage, home::Partitioning, load::HeavyHitters},
+    types::dequeue::AwaitedPoll,
     types::transfer::QueueRows,
 };
 
@@ -336,9 +337,9 @@ pub struct FoundWork {
     /// Whether a part of a loan is unused, so that a global limit may not block the next item.
     #[serde(rename = "+18 has_spare_loan")]
     pub has_spare_loan: bool,
-    /// Whether capacity is reserved for a worker that polls or is busy, and is idle or about to lapse unless that worker comes.
+    /// Whether it needs the request, even if it has no work for it.
     #[serde(rename = "+23 awaits_poll")]
-    pub awaits_poll: bool,
+    pub awaits_poll: Option<AwaitedPoll>,
 }
 
 impl Answer for FindWork {
@@ -363,7 +364,7 @@ impl Answer for FindWork {
             awaits_poll: self
                 .poll
                 .as_ref()
-                .is_some_and(|poll| space.queues.awaits_poll(self.queue, poll, &space.limiter)),
+                .and_then(|poll| space.queues.awaits_poll(self.queue, poll, &space.limiter, lookup.now_ms)),
             has_global_limits: space.limiter.may_have_rule_without(&space.as_partition()?.key),
             short: space.limiter.short_buckets(None, lookup.now_ms).0,
             has_spare_loan: lookup.version.has(Feature::LoanCeilings) && space.limiter.has_spare_loan(lookup.now_ms),

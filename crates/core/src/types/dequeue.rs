@@ -107,3 +107,12 @@ pub enum TolerationOperator {
     /// Accepts this value.
     Equal(Box<str>),
 }
+
+/// Why a partition needs the request of a worker that polls or is busy. The more urgent reason is greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum AwaitedPoll {
+    /// It shows that the worker comes back, so that it can reserve.
+    AsSecond,
+    /// Capacity is reserved, and is idle or about to lapse unless that worker comes.
+    ForReservation,
+}

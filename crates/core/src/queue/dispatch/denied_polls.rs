@@ -10,6 +10,7 @@ use super::{
     overtaking::{COMPARISON_ROWS, move_if_blocked_beside},
     picker::{DeniedChannel, Picker, wants},
     polls::{has_waiting_worker, is_ignored},
+    regular_polls::{note_poll, polls_for},
     sides::{first_ranked, rank_of},
     waiting_claims::{LIMIT_CHANGES_MIN, claim_of, join_wait_queue, note_lost_turn},
 };
@@ -18,7 +19,7 @@ use crate::{
     limiter::{Limiter, WholeBucket},
     queue::{
         Queues,
-        state::rows::{BlockedBy, Channel},
+        state::rows::{BlockedBy, Channel, Polls},
     },
     table::Slot,
 };
@@ -93,7 +94,7 @@ fn reserve_for_denied(
         if cx.work.is_spent() {
             return;
         }
-        note_polled(queues, channel.slot, cx);
+        note_polled(queues, channel.slot, limiter, cx);
     }
     // Under other orders, each passed channel counts its own lost turns.
     let is_sorted = picker.is_sorted();
@@ -114,6 +115,9 @@ fn reserve_for_denied(
             && let Some(slot) = first_passed(queues, (channel, &bucket), picker, limiter, cx)
         {
             let earlier = bucket.parts.iter().find_map(|(part, _)| counting.get(part)).filter(|it| **it != slot);
+            if let Some(earlier) = earlier {
+                note_poll(queues, *earlier, limiter, cx.now_ms);
+            }
             let has_lost_enough = earlier.is_some_and(|earlier| count_missed_poll(queues, *earlier, slot));
             let is_at_once = has_lost_enough || is_first && channel.is_passed_by_lighter();
             lose_turn(queues, (slot, &bucket), is_at_once, picker, limiter, cx);
@@ -137,11 +141,15 @@ fn missed_polls(channel: &Channel) -> u32 {
     channel.limit_history.as_ref().map_or(0, |history| history.missed_polls)
 }
 
-/// The `first` channel of an order may be a new one at each poll, and then loses only one turn. So the count is handed on. True at every tenth.
+/// The `first` channel of an order may be a new one at each poll, and then loses only one turn. So the count is handed on, and that
+/// its polls are regular. True at every tenth.
 fn count_missed_poll(queues: &mut Queues, earlier: Slot<Channel>, first: Slot<Channel>) -> bool {
     let missed = (missed_polls(queues.channel_row(earlier)) + 1) % LIMIT_CHANGES_MIN;
     for slot in [earlier, first] {
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.missed_polls = missed);
+    }
+    if polls_for(queues.channel_row(earlier)) == Polls::Regular {
+        queues.waiting_claims.update(&mut queues.channels, first, |history| history.polls = Polls::Regular);
     }
     missed == 0
 }
@@ -169,7 +177,7 @@ fn first_passed(
             return Some(slot);
         }
         denied.take_if(|denied| *denied == slot);
-        note_polled(queues, slot, cx);
+        note_polled(queues, slot, limiter, cx);
     }
     None
 }
@@ -200,14 +208,15 @@ fn lose_turn(
     let may_reserve = (is_at_once || may_be_heavier || was_ready)
         && claim_of(queues, slot).is_none()
         && queues.waiting_claims.has_room_in_turn();
-    if note_lost_turn(queues, slot, part) || may_reserve {
+    let would_reserve = note_lost_turn(queues, slot, part) || may_reserve;
+    if note_poll(queues, slot, limiter, cx.now_ms) && would_reserve {
         join_wait_queue(queues, slot, part, limiter, cx);
     }
-    note_polled(queues, slot, cx);
+    note_polled(queues, slot, limiter, cx);
 }
 
 /// Keeps the capacity of a channel's claim for the next poll, or takes the claim back if polls are ignored.
-fn note_polled(queues: &mut Queues, slot: Slot<Channel>, cx: &mut Context) {
+fn note_polled(queues: &mut Queues, slot: Slot<Channel>, limiter: &Limiter, cx: &mut Context) {
     let Some(history) = queues.channel_row(slot).limit_history.as_deref().copied() else { return };
     cx.work.spend(1);
     if history.waiter.is_none() || has_waiting_worker(queues, slot, cx) {
@@ -216,7 +225,7 @@ fn note_polled(queues: &mut Queues, slot: Slot<Channel>, cx: &mut Context) {
     if is_ignored(queues, slot) {
         queues.waiting_claims.withdraw(&mut queues.channels, slot, history.bucket);
         count_ignored_poll(queues, slot);
-    } else {
+    } else if note_poll(queues, slot, limiter, cx.now_ms) {
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = true);
     }
 }

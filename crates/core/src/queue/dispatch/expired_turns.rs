@@ -41,8 +41,9 @@ pub(in crate::queue) fn pass_on_turns(queues: &mut Queues, item: Slot<Item>, lim
     queues.waiting_claims.forget_limits(&mut queues.channels, slot);
     queues.waiting_claims.change_limit_history(&mut queues.channels, next, bucket, |it| {
         let (changes, missed_polls) = (it.changes.max(old.changes), it.missed_polls.max(old.missed_polls));
+        let polls = it.polls.max(old.polls);
         // Its claim lapses when the old one would have. Otherwise, a worker that has left could keep capacity idle for ever.
-        *it = LimitHistory { bucket, changes, missed_polls, passed_by: None, stays_listed: false, ..old };
+        *it = LimitHistory { bucket, changes, missed_polls, polls, passed_by: None, stays_listed: false, ..old };
     });
     if let Some(claim) = old.waiter {
         limiter.move_claim(claim, &queues.counter_of(next), &queues.demand_of(next), cx);

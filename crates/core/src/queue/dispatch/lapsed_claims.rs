@@ -28,13 +28,13 @@ use crate::{
     limiter::Limiter,
     queue::{
         Queues, ROW_CHANGED,
-        state::rows::{BlockedBy, Channel, QueueRow},
+        state::rows::{BlockedBy, Channel, Polls, QueueRow},
     },
     table::Slot,
     types::dequeue::Dequeue,
 };
 
-/// The number of polls that are ignored after a lapse doubles so often. Otherwise, many slow workers could take turns to keep a limit idle.
+/// The number of polls that are ignored after a lapse doubles so often. A worker may poll regularly for a while each time, and then stay away.
 const DOUBLINGS_MAX: u32 = 6;
 
 /// Checks the reservations that are due, as long as the entry has time.
@@ -49,12 +49,15 @@ pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter,
             queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = false);
         }
         if is_unwanted && was_unwanted || is_crowded_out(queues, slot, limiter, cx) {
+            let has_stayed_away = is_unwanted && was_unwanted && is_polled(queues, slot);
             // Under a global limit, the capacity may have been idle for it without ever arriving here.
             let is_borrowed = awaited_by(queues.channel_row(slot)).is_some_and(|bucket| limiter.is_borrowed(bucket));
-            let was_polled = is_unwanted && was_unwanted && is_borrowed && is_polled(queues, slot);
             let lapses = queues.channel_row(slot).limit_history.as_ref().map_or(0, |history| history.lapses);
             lapse(queues, slot, limiter, cx);
-            if is_kept || was_polled && !bugs::is_on(Bug::SlowPollsReserveAgain) {
+            if has_stayed_away {
+                queues.waiting_claims.update(&mut queues.channels, slot, |it| it.polls = Polls::overdue_at(cx.now_ms));
+            }
+            if is_kept || has_stayed_away && is_borrowed && !bugs::is_on(Bug::SlowPollsReserveAgain) {
                 queues.waiting_claims.update(&mut queues.channels, slot, |it| {
                     (it.is_unwanted, it.ignored_polls) = (false, LIMIT_CHANGES_MIN << lapses);
                     it.lapses = (lapses + 1).min(DOUBLINGS_MAX);
@@ -130,16 +133,25 @@ fn open_sets_from(queues: &mut Queues, (bucket, lightest): (Id, u64), limiter: &
     }
 }
 
-/// A worker asks for items, which keeps the reservations of the channels that it wants.
+/// A worker asks for items, which keeps the reservations of the channels that it wants, and may make its polls [regular](super::regular_polls).
 pub(in crate::queue) fn keep_wanted_claims(
     queues: &mut Queues,
     queue: Slot<QueueRow>,
     dequeue: &Dequeue,
-    limiter: &Limiter,
+    limiter: &mut Limiter,
     cx: &mut Context,
 ) {
-    for slot in wanted_of(queues, queues.waiting_claims.unwanted(queue), (queue, dequeue), limiter, cx) {
+    let unwanted = queues.waiting_claims.unwanted(queue);
+    for slot in wanted_of(queues, unwanted, (queue, dequeue), limiter, cx) {
         queues.waiting_claims.check_again(&mut queues.channels, slot, false, cx);
+    }
+    let awaited = queues.waiting_claims.polled_once().awaited(queue, cx.now_ms).collect();
+    for slot in wanted_of(queues, awaited, (queue, dequeue), limiter, cx) {
+        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.polls = Polls::Regular);
+        // Other work shows a channel to polls by passing it, which borrowers with long jobs do not.
+        if may_preempt(queues, slot, limiter, cx) {
+            queues.unblock_channel(slot, limiter);
+        }
     }
 }
 

@@ -7,7 +7,7 @@
 //!  the claim of a polled channel is ready                          ──► the Limiter keeps its capacity for the next poll
 //! ```
 //! Within the guarantee of a share, the first poll is enough. If no poll comes in time, the claim [lapses](super::lapsed_claims), and at least the next ten are ignored.
-//! Otherwise, a slow worker would keep the capacity idle after each of its polls, and never get it.
+//! Otherwise, a slow worker would keep the capacity idle after each of its polls, and never get it. [`super::regular_polls`] does the same for many slow workers.
 
 use std::cell::LazyCell;
 
@@ -19,6 +19,7 @@ use willow_model::{
 use super::{
     channel_order::ChannelOrder,
     picker::{Picker, may_take, wants},
+    regular_polls::is_trusted,
     sides::{COMPARED_MAX, is_served, rank_of, takers_of},
     waiting_claims::{claim_of, entry_without_claim},
 };
@@ -35,7 +36,7 @@ use crate::{
         },
     },
     table::Slot,
-    types::dequeue::Dequeue,
+    types::dequeue::{AwaitedPoll, Dequeue},
 };
 
 /// The most sets of a bucket that are looked at, and the most channels of each.
@@ -107,6 +108,7 @@ pub(super) fn keep_for_poll(
 ) -> bool {
     let channel = queues.channel_row(slot);
     let is_kept = is_polled(queues, slot)
+        && is_trusted(queues, slot, limiter, cx.now_ms)
         && is_served(queues, channel.queue)
         && pause_of(&queues.channels, &queues.queue_states, slot, cx).is_none()
         && limiter.keep_claim(claim, cx);
@@ -129,19 +131,22 @@ pub(super) fn kept_channel(
         .find(|slot| may_take(&queues.channels, queues.state(picker.queue), picker, *slot))
 }
 
-/// Whether capacity is kept for this poll, or a claim is about to lapse without it.
+/// What a poll would be good for here, even if it gets nothing.
 pub(in crate::queue) fn awaits_poll(
     queues: &Queues,
     (queue, poll): (Slot<QueueRow>, &Dequeue),
     limiter: &Limiter,
-) -> bool {
+    now_ms: u64,
+) -> Option<AwaitedPoll> {
     let is_unwanted = |slot| queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.is_unwanted);
     let state = queues.state(queue);
     let picker = LazyCell::new(|| Picker::new(queue, poll, state, &mut Work::default()));
-    let mut polled = queues.waiting_claims.polled(queue).take(LOOKED_AT);
-    polled.any(|slot| {
-        (is_kept(queues, slot, limiter) || is_unwanted(slot)) && wants(&queues.channels, state, &picker, slot)
-    })
+    let is_wanted = |slot| wants(&queues.channels, state, &picker, slot);
+    let polled = queues.waiting_claims.polled(queue).take(LOOKED_AT);
+    if polled.filter(|slot| is_kept(queues, *slot, limiter) || is_unwanted(*slot)).any(is_wanted) {
+        return Some(AwaitedPoll::ForReservation);
+    }
+    queues.waiting_claims.polled_once().awaited(queue, now_ms).any(is_wanted).then_some(AwaitedPoll::AsSecond)
 }
 
 /// Whether the Limiter keeps capacity for the next item of a channel.

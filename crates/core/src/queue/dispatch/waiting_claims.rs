@@ -20,6 +20,7 @@ use willow_model::{
 use super::{
     blocked_lists::awaited_by,
     picker::{Picker, may_take},
+    regular_polls::PolledOnce,
 };
 use crate::{
     Context, Feature, WaiterId,
@@ -29,7 +30,7 @@ use crate::{
         PauseKind, Queues,
         state::{
             pauses::pause_of,
-            rows::{BlockedBy, Channel, LimitHistory, PoolEntry, QueueRow},
+            rows::{BlockedBy, Channel, LimitHistory, Polls, PoolEntry, QueueRow},
             tables::QueueStates,
         },
     },
@@ -66,6 +67,7 @@ pub(in crate::queue) struct WaitingClaims {
     by_polled: BTreeSet<(Slot<QueueRow>, bool, Slot<Channel>)>,
     /// Ready channels that have waited for a bucket, and were not tried since.
     released: BTreeSet<(Id, Slot<QueueRow>, Slot<Channel>)>,
+    polled_once: PolledOnce,
     /// When [`Timer::Claims`] is due.
     timer_ms: Option<u64>,
 }
@@ -75,6 +77,7 @@ impl WaitingClaims {
     pub(in crate::queue) fn insert(&mut self, slot: Slot<Channel>, channel: &Channel) {
         let Some(history) = &channel.limit_history else { return };
         self.note_released(slot, channel);
+        self.polled_once.insert(slot, channel);
         self.owed.extend(history.is_owed.then_some((channel.queue, slot)));
         if let Some(claim) = history.waiter {
             self.channels.insert(claim, slot);
@@ -89,6 +92,7 @@ impl WaitingClaims {
     fn remove(&mut self, slot: Slot<Channel>, channel: &Channel) {
         let Some(history) = &channel.limit_history else { return };
         self.released.remove(&(history.bucket, channel.queue, slot));
+        self.polled_once.remove(slot, channel);
         self.owed.remove(&(channel.queue, slot));
         if let Some(claim) = history.waiter {
             self.channels.remove(&claim);
@@ -160,6 +164,10 @@ impl WaitingClaims {
         self.by_polled.range((queue, false, Slot::MIN)..=(queue, false, Slot::MAX)).map(|(.., slot)| *slot)
     }
 
+    pub(super) fn polled_once(&self) -> &PolledOnce {
+        &self.polled_once
+    }
+
     pub(super) fn check_again(
         &mut self,
         channels: &mut Table<Channel>,
@@ -180,13 +188,15 @@ impl WaitingClaims {
         has_lapsed: bool,
         cx: &Context,
     ) {
-        let Some(LimitHistory { bucket, waiter, .. }) = channels[slot].limit_history.as_deref().copied() else {
+        let Some(LimitHistory { bucket, waiter, polls, .. }) = channels[slot].limit_history.as_deref().copied() else {
             return;
         };
         self.cancel(channels, slot);
         // Otherwise, its only worker might each time have got the item of the claim before it.
         let position = waiter.filter(|_| !has_lapsed && cx.has(Feature::BestItemFirst));
-        let owe = |it: &mut LimitHistory| (it.is_owed, it.is_unwanted, it.position) = (true, has_lapsed, position);
+        let owe = |it: &mut LimitHistory| {
+            (it.is_owed, it.is_unwanted, it.position, it.polls) = (true, has_lapsed, position, polls);
+        };
         self.change_limit_history(channels, slot, bucket, owe);
     }
 
@@ -289,6 +299,7 @@ impl WaitingClaims {
             stays_listed: false,
             missed_polls: 0,
             lapses: 0,
+            polls: Polls::Unknown,
         };
         let history = channel.limit_history.get_or_insert_with(|| Box::new(first));
         history.bucket = bucket;

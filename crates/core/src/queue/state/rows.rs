@@ -209,6 +209,19 @@ pub(in crate::queue) struct LimitHistory {
     /// How often its claim has lapsed because no poll came in time.
     #[serde(rename = "+23 lapses")]
     pub(in crate::queue) lapses: u32,
+    #[serde(rename = "+23 polls")]
+    pub(in crate::queue) polls: Polls,
+}
+
+/// Whether the worker that polls for a channel comes back. See `dispatch::regular_polls`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::queue) enum Polls {
+    Unknown,
+    /// In ms since the Unix epoch.
+    Once {
+        at_ms: u64,
+    },
+    Regular,
 }
 
 /// The metadata and taints of a channel.

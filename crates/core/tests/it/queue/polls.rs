@@ -354,26 +354,107 @@ fn others_get_the_capacity_beside_what_is_kept() {
 }
 
 #[test]
-fn a_worker_that_comes_too_rarely_keeps_capacity_idle_ever_more_rarely() {
-    for is_busy in [false, true] {
-        let (mut workers, mut running) = with_kept_slot(limited_to(3));
-        let mut idle = Vec::new();
-        for _ in 0..33 {
-            (0..30).for_each(|_| workers.bench.logged.pass(1000));
-            workers.receive();
-            running.append(&mut workers.running);
-            assert_eq!(running.len(), 3, "it has lapsed");
+fn a_worker_that_comes_too_rarely_keeps_capacity_idle_only_once() {
+    assert_eq!([false, true].map(|is_busy| idle_rounds(is_busy, 1).len()), [0, 0]);
+}
+
+#[test]
+fn a_worker_that_polls_twice_and_then_stays_away_keeps_capacity_idle_ever_more_rarely() {
+    assert_eq!([false, true].map(|is_busy| idle_rounds(is_busy, 2)), [[10, 31], [10, 31]]);
+}
+
+/// The rounds of 30 s in which a slot is kept for a worker that asks so often in a row, after the first one.
+fn idle_rounds(is_busy: bool, requests: usize) -> Vec<usize> {
+    let (mut workers, mut running) = with_kept_slot(limited_to(3));
+    let mut idle = Vec::new();
+    for _ in 0..33 {
+        (0..30).for_each(|_| workers.bench.logged.pass(1000));
+        workers.receive();
+        running.append(&mut workers.running);
+        assert_eq!(running.len(), 3, "it has lapsed");
+        for _ in 0..requests {
+            workers.bench.logged.pass(1000);
             if is_busy {
                 workers.bench.enqueue(item("kind=own tenant=free", "free"));
             }
             let taken = workers.bench.take(request("own", &Order::Priority, if is_busy { 60_000 } else { 0 }));
             assert!(taken.iter().all(|delivery| data(delivery) == "free"));
-            workers.bench.ack(&running.remove(0));
-            workers.receive();
-            idle.push(workers.running.is_empty());
         }
-        assert_eq!((0..idle.len()).filter(|at| idle[*at]).collect::<Vec<_>>(), [10, 31]);
-        check_replay_and_restore(&mut workers.bench.logged, 2);
+        workers.bench.ack(&running.remove(0));
+        workers.receive();
+        idle.push(workers.running.is_empty());
+    }
+    check_replay_and_restore(&mut workers.bench.logged, 2);
+    (0..idle.len()).filter(|at| idle[*at]).collect()
+}
+
+/// Runs for five minutes, in which each of `slow` workers polls once a period for an item that needs the whole limit. Returns the
+/// seconds without a light item in flight. `each_second` is the request of another worker.
+fn idle_seconds(slow: u64, period: u64, mut each_second: impl FnMut(&mut Bench, u64)) -> usize {
+    let mut bench = limited_to(3);
+    add_share(&mut bench, "own=true");
+    add_light(&mut bench, 400);
+    let mut workers = Workers::new(bench, [request("light", &Order::Priority, 3_600_000)]);
+    for number in 0..slow {
+        workers.bench.enqueue(with(item(&format!("pool=db kind=slow{number}"), "heavy"), |it| {
+            (it.weight, it.priority) = (Some(3), Some(1))
+        }));
+    }
+    let is_idle = |second: &u64| {
+        workers.bench.logged.pass(1000);
+        for number in (0..slow).filter(|number| number * period / slow == second % period) {
+            workers.bench.take(poll(&format!("slow{number}"))).iter().for_each(|it| _ = workers.bench.ack(it));
+        }
+        each_second(&mut workers.bench, *second);
+        workers.receive();
+        if !workers.running.is_empty() {
+            let done = workers.running.remove(0);
+            workers.bench.ack(&done);
+        }
+        workers.receive();
+        workers.running.is_empty()
+    };
+    let idle = (0..300).filter(is_idle).count();
+    check_replay_and_restore(&mut workers.bench.logged, period);
+    idle
+}
+
+#[test]
+fn failure_177_many_workers_that_come_too_rarely_keep_a_limit_idle_only_once() {
+    for (slow, period) in [(20, 30), (12, 100), (60, 60)] {
+        let idle = idle_seconds(slow, period, |_, _| {});
+        assert!(idle <= 21, "{slow} workers, every {period} s: {idle}");
+    }
+    bugs::switch(Some(Bug::SlowPollsReserveAgain));
+    let idle = idle_seconds(12, 100, |_, _| {});
+    bugs::switch(None);
+    assert!(idle > 60, "{idle}");
+}
+
+#[test]
+fn a_worker_that_comes_back_in_time_reserves_beside_slow_ones() {
+    let newest_first = Order::By("order by n desc".parse::<Query>().expect("a query").order_by);
+    for (keys, weight, order, every, within) in [
+        ("own=true", 1, Order::Priority, 10, 30),
+        ("own=false", 3, Order::Priority, 10, 30),
+        ("own=false", 1, Order::Priority, 10, 130),
+        ("own=false", 1, newest_first, 1, 30),
+    ] {
+        let mut started = None;
+        idle_seconds(20, 30, |bench, second| {
+            if started.is_some() || second < 60 || second % every > 0 {
+                return;
+            }
+            if second == 60 || order != Order::Priority {
+                let keys = format!("pool=db kind=prompt {keys} n={second}");
+                bench.enqueue(with(item(&keys, "prompt"), |it| (it.weight, it.priority) = (Some(weight), Some(1))));
+            }
+            if let [delivery] = &bench.take(request("prompt", &order, 0))[..] {
+                bench.ack(delivery);
+                started = Some(second - 60);
+            }
+        });
+        assert!(started.is_some_and(|after| after <= within), "{keys}, weight {weight}, {order:?}: {started:?}");
     }
 }
 

@@ -127,7 +127,8 @@ impl Search<'_> {
         let poll = Some(Box::new(self.dequeue.clone()));
         let found =
             self.probe(&FindWork { queue: id_of(&self.dequeue.queue), requests: Vec::new(), poll }, false).await?;
-        let awaiting = found.into_iter().find(|(_, work)| work.awaits_poll);
+        let awaiting =
+            found.into_iter().filter(|(_, work)| work.awaits_poll.is_some()).max_by_key(|(_, work)| work.awaits_poll);
         if let Some(at) = awaiting.and_then(|(awaiting, _)| self.partitions.iter().position(|it| *it == awaiting)) {
             self.partitions.swap(0, at);
         }

@@ -1,6 +1,6 @@
 //! Reservations under a global limit, and loans while a partition is down.
 
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -90,44 +90,49 @@ fn failure_174_a_reservation_ends_when_another_limit_begins_to_block_its_item() 
     }
 }
 
+/// The starts of waiting workers under a global limit of 3 in three minutes, while each of these workers polls for a heavy item once a period.
+async fn starts_beside_pollers(partitions: u32, pollers: u32, period_ms: u64) -> u32 {
+    let (_cluster, shop) = partitioned(1, partitions).await;
+    shop.run(global(Limit::At(3))).await;
+    for number in 0..400 {
+        shop.run(enqueue([(1, number)])).await;
+    }
+    let mut heavy = enqueue((0..pollers).map(|poller| (2 + poller, 1)));
+    heavy.items.iter_mut().for_each(|item| item.options.weight = Some(3));
+    let pause_ms = period_ms / u64::from(pollers);
+    let (is_over, starts) = (AtomicBool::new(false), AtomicU32::new(0));
+    let light = async |delay_ms| {
+        sleep_ms(delay_ms).await;
+        while !is_over.load(Relaxed) {
+            for delivery in deliveries(shop.run(only(r#"tenant = "t1""#, 20_000)).await) {
+                starts.fetch_add(1, Relaxed);
+                sleep_ms(1_500).await;
+                shop.run(ack(&delivery)).await;
+            }
+        }
+    };
+    let polls = async {
+        for item in heavy.items {
+            shop.run(Enqueue { queue: queue(), items: vec![item] }).await;
+        }
+        for poller in (0..pollers).cycle().take((180_000 / pause_ms) as usize) {
+            sleep_ms(pause_ms).await;
+            for delivery in deliveries(shop.run(only(&format!(r#"tenant = "t{}""#, 2 + poller), 0)).await) {
+                shop.run(ack(&delivery)).await;
+            }
+        }
+        is_over.store(true, Relaxed);
+    };
+    join(join_all([0, 400, 800, 1_200].map(light)), polls).await;
+    starts.load(Relaxed)
+}
+
 #[test]
 fn failure_177_workers_that_poll_too_rarely_do_not_take_turns_to_reserve() {
-    catches(&[Bug::SlowPollsReserveAgain], || async {
-        let (_cluster, shop) = partitioned(1, 4).await;
-        shop.run(global(Limit::At(3))).await;
-        for number in 0..400 {
-            shop.run(enqueue([(1, number)])).await;
-        }
-        let mut heavy = enqueue((2..22).map(|tenant| (tenant, 1)));
-        heavy.items.iter_mut().for_each(|item| item.options.weight = Some(3));
-        let (step, late_starts) = (AtomicU32::new(0), AtomicU32::new(0));
-        let light = async |delay_ms| {
-            sleep_ms(delay_ms).await;
-            while step.load(Relaxed) < 120 {
-                for delivery in deliveries(shop.run(only(r#"tenant = "t1""#, 20_000)).await) {
-                    late_starts.fetch_add(u32::from(step.load(Relaxed) >= 80), Relaxed);
-                    sleep_ms(1_500).await;
-                    shop.run(ack(&delivery)).await;
-                }
-            }
-        };
-        // Each of 20 workers polls every 30 s.
-        let polls = async {
-            for item in heavy.items {
-                shop.run(Enqueue { queue: queue(), items: vec![item] }).await;
-            }
-            while step.fetch_add(1, Relaxed) < 120 {
-                sleep_ms(1_500).await;
-                for delivery in
-                    deliveries(shop.run(only(&format!(r#"tenant = "t{}""#, 2 + step.load(Relaxed) % 20), 0)).await)
-                {
-                    shop.run(ack(&delivery)).await;
-                }
-            }
-        };
-        join(join_all([0, 400, 800, 1_200].map(light)), polls).await;
-        late_starts.load(Relaxed) >= 60
-    });
+    // Without them, 360 items start.
+    catches(&[Bug::SlowPollsReserveAgain], || async { starts_beside_pollers(4, 20, 30_000).await >= 300 });
+    catches(&[], || async { starts_beside_pollers(16, 40, 30_000).await >= 300 });
+    catches(&[], || async { starts_beside_pollers(4, 12, 100_000).await >= 300 });
 }
 
 #[test]
