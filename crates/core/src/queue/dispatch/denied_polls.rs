@@ -19,7 +19,7 @@ use crate::{
     limiter::{Limiter, WholeBucket},
     queue::{
         Queues,
-        state::rows::{BlockedBy, Channel, Polls},
+        state::rows::{BlockedBy, Channel},
     },
     table::Slot,
 };
@@ -118,7 +118,7 @@ fn reserve_for_denied(
             if let Some(earlier) = earlier {
                 note_poll(queues, *earlier, limiter, cx.now_ms);
             }
-            let has_lost_enough = earlier.is_some_and(|earlier| count_missed_poll(queues, *earlier, slot));
+            let has_lost_enough = earlier.is_some_and(|earlier| count_missed_poll(queues, *earlier, slot, cx.now_ms));
             let is_at_once = has_lost_enough || is_first && channel.is_passed_by_lighter();
             lose_turn(queues, (slot, &bucket), is_at_once, picker, limiter, cx);
         }
@@ -141,16 +141,17 @@ fn missed_polls(channel: &Channel) -> u32 {
     channel.limit_history.as_ref().map_or(0, |history| history.missed_polls)
 }
 
-/// The `first` channel of an order may be a new one at each poll, and then loses only one turn. So the count is handed on, and that
-/// its polls are regular. True at every tenth.
-fn count_missed_poll(queues: &mut Queues, earlier: Slot<Channel>, first: Slot<Channel>) -> bool {
+/// The `first` channel of an order may be a new one at each poll, and then loses only one turn. So the count is handed on, and since
+/// when it is polled. True at every tenth.
+fn count_missed_poll(queues: &mut Queues, earlier: Slot<Channel>, first: Slot<Channel>, now_ms: u64) -> bool {
     let missed = (missed_polls(queues.channel_row(earlier)) + 1) % LIMIT_CHANGES_MIN;
     for slot in [earlier, first] {
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.missed_polls = missed);
     }
-    if polls_for(queues.channel_row(earlier)) == Polls::Regular {
-        queues.waiting_claims.update(&mut queues.channels, first, |history| history.polls = Polls::Regular);
-    }
+    let polls = polls_for(queues.channel_row(earlier));
+    queues
+        .waiting_claims
+        .update(&mut queues.channels, first, |history| history.polls = history.polls.or(polls, now_ms));
     missed == 0
 }
 

@@ -41,7 +41,7 @@ pub(in crate::queue) fn pass_on_turns(queues: &mut Queues, item: Slot<Item>, lim
     queues.waiting_claims.forget_limits(&mut queues.channels, slot);
     queues.waiting_claims.change_limit_history(&mut queues.channels, next, bucket, |it| {
         let (changes, missed_polls) = (it.changes.max(old.changes), it.missed_polls.max(old.missed_polls));
-        let polls = it.polls.max(old.polls);
+        let polls = it.polls.or(old.polls, cx.now_ms);
         // Its claim lapses when the old one would have. Otherwise, a worker that has left could keep capacity idle for ever.
         *it = LimitHistory { bucket, changes, missed_polls, polls, passed_by: None, stays_listed: false, ..old };
     });

@@ -94,6 +94,17 @@ impl Polls {
         }
     }
 
+    /// Whichever of the two becomes regular first.
+    pub(super) fn or(self, other: Self, now_ms: u64) -> Self {
+        let distance = |polls: &Self| match *polls {
+            Self::Regular => (0, 0),
+            Self::Once { at_ms } if at_ms >= *in_time(now_ms).start() => (1, at_ms),
+            Self::Once { .. } => (2, 0),
+            Self::Unknown => (3, 0),
+        };
+        std::cmp::min_by_key(self, other, distance)
+    }
+
     /// After no poll has come for a claim.
     pub(super) fn overdue_at(now_ms: u64) -> Self {
         Self::Once { at_ms: in_time(now_ms).start().saturating_sub(1) }

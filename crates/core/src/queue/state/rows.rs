@@ -214,7 +214,7 @@ pub(in crate::queue) struct LimitHistory {
 }
 
 /// Whether the worker that polls for a channel comes back. See `dispatch::regular_polls`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::queue) enum Polls {
     Unknown,
     /// In ms since the Unix epoch.

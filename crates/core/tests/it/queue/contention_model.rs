@@ -1,6 +1,6 @@
 //! Streams of items share limits. None starves, sides get equal turns, and no item starts before a better one that was there first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use willow_core::{
     LogVersion, WaiterId,
@@ -26,6 +26,10 @@ const STEPS: u64 = 1500;
 /// So many workers of a pool are never all served at once.
 const ALWAYS_WAITING: usize = 8;
 const BACKLOG: usize = 8;
+/// The starts between an urgent item and the next one. Every channel has had a turn by then.
+const URGENT_AFTER: usize = 14;
+/// About five steps.
+const LIFE_MS: u64 = 150;
 
 /// Workers with one query.
 #[derive(Debug)]
@@ -48,6 +52,18 @@ struct Stream {
     priority: i32,
     has_second_limit: bool,
     channels: usize,
+    twist: Twist,
+}
+
+/// What is unusual about a stream.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Twist {
+    None,
+    /// An item comes in each step, and lives for a few steps.
+    Expires,
+    StrictOrder,
+    /// Now and then, its channel gets a light item that is more urgent.
+    HasUrgentItems,
 }
 
 #[derive(Debug)]
@@ -75,6 +91,10 @@ struct Scenario {
     waits_briefly: bool,
     /// Whether the items that are only under the first limit need a hold under the second one to end.
     has_nested_holds: bool,
+    /// The steps between two polls.
+    poll_steps: u64,
+    /// Whether another worker has reserved the first limit, and has not come back.
+    has_overdue_poll: bool,
 }
 
 /// A run of a scenario. The data of an item is its number.
@@ -85,6 +105,10 @@ struct Run<'a> {
     streams: Vec<usize>,
     /// The streams of the items that have yet to start.
     waiting: BTreeMap<usize, usize>,
+    /// The items of [`Twist::HasUrgentItems`] that have yet to start. Their starts do not count.
+    urgent: BTreeSet<usize>,
+    /// The starts since that of an urgent item.
+    since_urgent: usize,
     /// The streams that have started since the warm-up.
     starts: Vec<usize>,
     /// The running items that wait for their holds.
@@ -111,6 +135,7 @@ impl Scenario {
             priority: (draw(3) == 0).into(),
             has_second_limit: has_second_limit && draw(2) == 0,
             channels: [1, usize::MAX][draw(2) as usize],
+            twist: Twist::None,
         });
         let streams: Vec<_> = streams.collect();
         let owner = (draw(4) == 0).then(|| draw(streams.len() as u64) as usize);
@@ -136,7 +161,23 @@ impl Scenario {
             is_busy,
             waits_briefly: draw(2) == 0,
             has_nested_holds,
+            poll_steps: 1,
+            has_overdue_poll: false,
         }
+    }
+
+    fn with_twists(mut self, seed: u64) -> Self {
+        let mut draw = dice(seed.rotate_left(32));
+        for stream in &mut self.streams {
+            let twists = [Twist::None, Twist::None, Twist::Expires, Twist::StrictOrder, Twist::HasUrgentItems];
+            stream.twist = twists[draw(5) as usize];
+            // Otherwise, its channel may be served so rarely that there is always an urgent item.
+            if stream.twist == Twist::HasUrgentItems && (stream.units == 1 || stream.has_second_limit) {
+                stream.twist = Twist::None;
+            }
+            stream.channels = if stream.twist == Twist::HasUrgentItems { 1 } else { stream.channels };
+        }
+        Self { poll_steps: [1, 1, 10][draw(3) as usize], has_overdue_poll: draw(2) == 0, ..self }
     }
 
     fn pool_of(&self, stream: usize) -> &Pool {
@@ -152,6 +193,9 @@ impl Scenario {
         bench.rule("api", "api=true", 3 * unit);
         if !self.owners.is_empty() {
             add_share_of(&mut bench, "own=true", self.guarantee * unit);
+        }
+        if self.has_overdue_poll {
+            leave_overdue_poll(&mut bench, self.limit * unit);
         }
         let waiting = (0..self.pools.len()).filter(|pool| self.polling != Some(*pool));
         Workers::new(bench, waiting.flat_map(|pool| vec![self.request(pool); self.workers]))
@@ -196,10 +240,35 @@ impl Scenario {
         })
     }
 
+    /// Whether the order may always put another item first, because of a twist.
+    fn is_outranked_by_twist(&self, stream: usize) -> bool {
+        let (pool, is_polled) = (self.pool_of(stream), self.polling == Some(self.streams[stream].pool));
+        let is_older = |other: usize| {
+            self.pool_of(other).queue == pool.queue && (other < stream || self.streams[other].twist != Twist::Expires)
+        };
+        let has_urgent =
+            |other: &Stream| other.twist == Twist::HasUrgentItems && other.pool == self.streams[stream].pool;
+        // Its worker has a turn so rarely that an urgent item is there each time.
+        if is_polled && self.streams.iter().any(has_urgent) {
+            return true;
+        }
+        match self.streams[stream].twist {
+            // The items under no limit may pile up, too.
+            Twist::Expires => {
+                (0..self.streams.len()).any(is_older)
+                    || is_polled && self.is_busy && matches!(pool.order, Order::Priority | Order::Oldest)
+            }
+            // So may its channel.
+            Twist::HasUrgentItems => matches!(pool.order, Order::RoundRobin { .. }),
+            Twist::None | Twist::StrictOrder => false,
+        }
+    }
+
     /// Whether the only worker of a stream may always have just got an item of the share when others are served.
     fn may_be_away(&self, stream: usize) -> bool {
         let has_same_pool = |owner: &usize| *owner != stream && self.streams[*owner].pool == self.streams[stream].pool;
-        self.workers == 1 && self.owners.iter().any(has_same_pool)
+        let asks_rarely = self.is_busy && self.poll_steps > 1 && self.polling == Some(self.streams[stream].pool);
+        (self.workers == 1 || asks_rarely) && self.owners.iter().any(has_same_pool)
     }
 
     /// Whether its workers poll, and waiting ones want its items too, so that their order decides.
@@ -216,6 +285,7 @@ impl Scenario {
         };
         self.workers == ALWAYS_WAITING
             && !self.has_holds
+            && self.streams.iter().all(|stream| stream.twist == Twist::None)
             && self.polling.is_none()
             && !self.has_overlap(stream)
             && (0..self.streams.len()).filter(|other| self.side_of(*other) == self.side_of(stream)).all(is_plain)
@@ -223,8 +293,18 @@ impl Scenario {
 
     /// What has gone wrong in a run.
     fn faults(&self, version: LogVersion, seed: u64) -> Vec<String> {
-        let (streams, waiting, starts, nested, faults) = Default::default();
-        let mut run = Run { scenario: self, workers: self.workers(version), streams, waiting, starts, nested, faults };
+        let (streams, waiting, urgent, since_urgent, starts, nested, faults) = Default::default();
+        let mut run = Run {
+            scenario: self,
+            workers: self.workers(version),
+            streams,
+            waiting,
+            urgent,
+            since_urgent,
+            starts,
+            nested,
+            faults,
+        };
         let mut draw = dice(!seed);
         (0..BACKLOG * self.streams.len()).for_each(|number| run.add(number % self.streams.len()));
         for step in 0..STEPS {
@@ -233,7 +313,7 @@ impl Scenario {
             } else if step > 2 * WARM_UP && run.starved().is_empty() {
                 break;
             }
-            run.step(&mut draw);
+            run.step(step, &mut draw);
         }
         if seed.is_multiple_of(50) {
             check_replay_and_restore(&mut run.workers.bench.logged, seed);
@@ -242,16 +322,46 @@ impl Scenario {
     }
 }
 
+/// A worker polls for an item that needs the whole limit, until it reserves.
+fn leave_overdue_poll(bench: &mut Bench, limit: u64) {
+    let poll = Dequeue { wait_ms: 0, ..worker("workers = 99", Order::Priority) };
+    bench.enqueue(with(item("pool=db own=false workers=99", ""), |it| it.weight = u32::try_from(limit).ok()));
+    for _ in 0..2 {
+        let (owner, within, costs) = Default::default();
+        let key_values = kv("pool=db own=false");
+        bench.logged.call(Increment {
+            key_values,
+            amount: 1,
+            hold_ttl_ms: Some(100),
+            wait_ms: 0,
+            owner,
+            within,
+            costs,
+        });
+        assert!(bench.take(poll.clone()).is_empty());
+    }
+    (0..25).for_each(|_| bench.logged.pass(1000));
+}
+
 impl Run<'_> {
     fn add(&mut self, stream: usize) {
+        self.add_item(stream, false);
+    }
+
+    fn add_item(&mut self, stream: usize, is_urgent: bool) {
         let (number, unit) = (self.streams.len(), self.scenario.unit);
-        let Stream { pool, units, priority, has_second_limit, channels } = self.scenario.streams[stream];
+        let Stream { pool, units, priority, has_second_limit, channels, twist } = self.scenario.streams[stream];
         let own = self.scenario.owners.contains(&stream);
         let keys =
             format!("pool=db own={own} api={has_second_limit} workers={pool} tenant={stream} n={}", number % channels);
+        let (units, priority) = if is_urgent { (1, priority + 1) } else { (units, priority) };
         let weight = units * unit - (number as u32 * 37) % unit.div_ceil(2);
-        let new =
-            with(item(&keys, &number.to_string()), |it| (it.weight, it.priority) = (Some(weight), Some(priority)));
+        let mut new = with(item(&keys, &number.to_string()), |it| {
+            (it.weight, it.priority) = (Some(weight), Some(priority));
+            it.in_order = Some(twist == Twist::StrictOrder);
+        });
+        new.expires_in_ms = (twist == Twist::Expires).then_some(LIFE_MS);
+        self.urgent.extend(is_urgent.then_some(number));
         self.streams.push(stream);
         self.waiting.insert(number, stream);
         let queue = Selector::Name(self.scenario.pool_of(stream).queue.into());
@@ -280,8 +390,21 @@ impl Run<'_> {
         self.streams[data(delivery).parse::<usize>().expect("a number")]
     }
 
-    fn step(&mut self, draw: &mut impl FnMut(u64) -> u64) {
+    fn add_arrivals(&mut self) {
+        for (number, stream) in self.scenario.streams.iter().enumerate() {
+            match stream.twist {
+                Twist::Expires => self.add(number),
+                Twist::HasUrgentItems if self.urgent.is_empty() && self.since_urgent >= URGENT_AFTER => {
+                    self.add_item(number, true)
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn step(&mut self, step: u64, draw: &mut impl FnMut(u64) -> u64) {
         let scenario = self.scenario;
+        self.add_arrivals();
         for (number, pool) in scenario.pools.iter().enumerate().filter(|(_, pool)| pool.has_other_work) {
             self.add_free(number, pool);
         }
@@ -305,7 +428,7 @@ impl Run<'_> {
             self.workers.bench.logged.call(Ack { queue, items: vec![of(&done)] });
             self.receive();
         }
-        if let Some(pool) = scenario.polling {
+        if let Some(pool) = scenario.polling.filter(|_| step.is_multiple_of(scenario.poll_steps)) {
             let request = scenario.request(pool);
             if scenario.is_busy {
                 if !scenario.waits_briefly {
@@ -343,8 +466,15 @@ impl Run<'_> {
             if let Some((earlier, _)) = overtaken.filter(|_| scenario.is_plain(stream)) {
                 self.faults.push(format!("item {number} of stream {stream} starts before item {earlier}"));
             }
-            self.starts.push(stream);
-            self.add(stream);
+            if self.urgent.remove(&number) {
+                self.since_urgent = 0;
+            } else {
+                self.since_urgent += 1;
+                self.starts.push(stream);
+                if scenario.streams[stream].twist != Twist::Expires {
+                    self.add(stream);
+                }
+            }
         }
     }
 
@@ -353,7 +483,7 @@ impl Run<'_> {
         let has_started = |stream: usize| self.starts.iter().filter(|start| **start == stream).nth(1).is_some();
         (0..self.scenario.streams.len())
             .filter(|at| !(has_started(*at) || self.scenario.is_outranked(*at) || self.scenario.may_be_away(*at)))
-            .filter(|at| !self.scenario.is_left_to_others(*at))
+            .filter(|at| !(self.scenario.is_left_to_others(*at) || self.scenario.is_outranked_by_twist(*at)))
             .collect()
     }
 
@@ -376,13 +506,24 @@ impl Run<'_> {
 
 #[test]
 fn streams_start_in_their_turns() {
+    check_seeds(&HAVE_FAILED, Scenario::draw);
+}
+
+#[test]
+fn streams_with_twists_do_not_starve() {
+    check_seeds(&[1379], |seed| Scenario::draw(seed).with_twists(seed));
+}
+
+fn check_seeds(have_failed: &[u64], draw: impl Fn(u64) -> Scenario) {
     let number = |name| std::env::var_os(name).map(|text| text.to_str().expect("text").parse().expect("a number"));
     let first: u64 = number("FIRST_CONTENTION_SEED").unwrap_or(0);
-    let failures = (first..first + number("CONTENTION_SEEDS").unwrap_or(200)).chain(HAVE_FAILED).filter_map(|seed| {
-        let scenario = Scenario::draw(seed);
-        let faults = scenario.faults(LogVersion::NEWEST, seed);
-        (!faults.is_empty()).then(|| format!("seed {seed}: {faults:?} in {scenario:?}"))
-    });
+    let failures = (first..first + number("CONTENTION_SEEDS").unwrap_or(200))
+        .chain(have_failed.iter().copied())
+        .filter_map(|seed| {
+            let scenario = draw(seed);
+            let faults = scenario.faults(LogVersion::NEWEST, seed);
+            (!faults.is_empty()).then(|| format!("seed {seed}: {faults:?} in {scenario:?}"))
+        });
     let failures: Vec<_> = failures.collect();
     assert!(failures.is_empty(), "{} fail:\n{}", failures.len(), failures.join("\n"));
 }
