@@ -652,6 +652,9 @@ type ChannelExplanation struct {
 	PauseEndsIn *Millis `json:"pause_ends_in_ms,omitzero"`
 	// Present if its items are jobs of a task that no registered worker runs: a sentence that says so.
 	Unserved string `json:"unserved,omitzero"`
+	// With the reason limited: true if no capacity is reserved for it, because its worker did not ask again within 15
+	// seconds.
+	PollOverdue bool `json:"poll_overdue,omitzero"`
 }
 
 // CheckEntry is one set of key values of a check.

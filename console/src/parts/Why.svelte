@@ -32,6 +32,7 @@
     <li>
       {#if reason.reason === 'limited'}
         <strong class:bad={reason.denied_by.some(isBreakerOpen)}>{headline(reason.denied_by)}</strong> <Limited by={reason.denied_by} who={isFirst ? 'It' : 'An item ahead of it'} />
+        {#if of.poll_overdue}<p>No capacity is reserved for it, because its worker did not ask again in time. Let the worker wait, or ask at least every ten seconds.</p>{/if}
       {:else if reason.reason === 'paused'}
         <strong>It is paused.</strong>
         {#if of.pause_ends_in_ms !== undefined}It resumes in {duration(of.pause_ends_in_ms)}.{/if}

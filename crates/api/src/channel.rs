@@ -247,6 +247,9 @@ pub struct ChannelExplanation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub pause_ends_in_ms: Option<u64>,
+    /// With the reason `limited`: true if no capacity is reserved for it, because its worker did not ask again within 15 seconds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub poll_overdue: bool,
     /// With the reason `after`: the item groups among the dependencies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after_groups: Vec<ItemGroup>,

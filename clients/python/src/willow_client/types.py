@@ -787,6 +787,11 @@ class ChannelExplanation(TypedDict):
     pause_ends_in_ms: NotRequired[int]
     """With the reason `paused`: the time until the last pause ends, in ms. Absent unless all of them end by themselves."""
 
+    poll_overdue: NotRequired[bool]
+    """With the reason `limited`: true if no capacity is reserved for it, because its worker did not ask again within 15
+    seconds.
+    """
+
     reasons: list[Reason]
     """The reasons, and other facts that matter."""
 

@@ -614,6 +614,11 @@ export interface ChannelExplanation {
    * With the reason `paused`: the time until the last pause ends, in ms. Absent unless all of them end by themselves.
    */
   pause_ends_in_ms?: number;
+  /**
+   * With the reason `limited`: true if no capacity is reserved for it, because its worker did not ask again within 15
+   * seconds.
+   */
+  poll_overdue?: boolean;
   /** The reasons, and other facts that matter. */
   reasons: Reason[];
   /** The revision of the data behind this response. */

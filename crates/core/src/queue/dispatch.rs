@@ -33,7 +33,7 @@ pub(super) mod pool;
 pub(super) mod pool_search;
 pub(super) mod preemption;
 pub(super) mod recount;
-mod regular_polls;
+pub(super) mod regular_polls;
 pub(super) mod search_job;
 pub(super) mod serve;
 pub(super) mod sides;

@@ -29,6 +29,7 @@ pub(crate) fn channel_explanation(mut explanation: core::ChannelExplanation) -> 
         ahead: None,
         after_groups,
         pause_ends_in_ms: explanation.pause_ends_in_ms,
+        poll_overdue: explanation.is_poll_overdue,
         unserved: None,
     }
 }

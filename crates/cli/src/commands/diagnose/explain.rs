@@ -31,11 +31,18 @@ struct Row {
 fn rows(explanation: &ChannelExplanation, queue: &str) -> Vec<Row> {
     let explains = |reason: &&Reason| !explanation.eligible || **reason != Reason::NoConsumerMatches { waiting: 0 };
     let rows = explanation.reasons.iter().filter(explains).map(|reason| row(reason, explanation, queue));
-    rows.chain(unserved(explanation)).collect()
+    rows.chain(about_workers(explanation)).collect()
 }
 
-fn unserved(explanation: &ChannelExplanation) -> Option<Row> {
-    explanation.unserved.clone().map(|sentence| Row { reason: "no worker", details: vec![sentence] })
+fn about_workers(explanation: &ChannelExplanation) -> impl Iterator<Item = Row> {
+    let details = [
+        "no capacity is reserved for it, because its worker did not ask again in time",
+        "let the worker wait, or ask at least every ten seconds",
+    ];
+    let overdue =
+        explanation.poll_overdue.then(|| Row { reason: "rare polls", details: details.map(str::to_owned).into() });
+    let unserved = explanation.unserved.clone().map(|sentence| Row { reason: "no worker", details: vec![sentence] });
+    overdue.into_iter().chain(unserved)
 }
 
 /// Says so if the workers have declined an item.
@@ -153,7 +160,8 @@ pub(in crate::commands) fn print_more<'a>(
     queue: &str,
     output: &Output,
 ) -> Result<(), Failure> {
-    let rows: Vec<_> = reasons.map(|reason| row(reason, explanation, queue)).chain(unserved(explanation)).collect();
+    let rows: Vec<_> =
+        reasons.map(|reason| row(reason, explanation, queue)).chain(about_workers(explanation)).collect();
     if rows.is_empty() {
         return Ok(());
     }

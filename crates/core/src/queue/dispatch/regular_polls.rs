@@ -9,7 +9,10 @@
 //! ```
 //! Under a global limit, only regular polls ever do, because a partition does not know who is overdue in the others.
 
-use std::{collections::BTreeSet, ops::RangeInclusive};
+use std::{
+    collections::BTreeSet,
+    ops::{Range, RangeInclusive},
+};
 
 use willow_model::{
     Id,
@@ -67,7 +70,7 @@ impl PolledOnce {
     }
 
     fn has_overdue(&self, bucket: Id, now_ms: u64) -> bool {
-        let (from, to) = (now_ms.saturating_sub(OVERDUE_MS), *in_time(now_ms).start());
+        let Range { start: from, end: to } = overdue(now_ms);
         self.by_bucket.range((bucket, from, Slot::MIN)..(bucket, to, Slot::MIN)).next().is_some()
     }
 }
@@ -81,6 +84,15 @@ fn polled_once(channel: &Channel) -> Option<(Id, u64)> {
 /// When the first poll must have come for this one to be regular.
 fn in_time(now_ms: u64) -> RangeInclusive<u64> {
     now_ms.saturating_sub(GAP_MAX_MS)..=now_ms.saturating_sub(GAP_MIN_MS)
+}
+
+fn overdue(now_ms: u64) -> Range<u64> {
+    now_ms.saturating_sub(OVERDUE_MS)..*in_time(now_ms).start()
+}
+
+/// Whether the last worker that a limit has refused this channel did not come back in time.
+pub(in crate::queue) fn is_overdue(channel: &Channel, now_ms: u64) -> bool {
+    polled_once(channel).is_some_and(|(_, at_ms)| overdue(now_ms).contains(&at_ms))
 }
 
 impl Polls {

@@ -17,6 +17,7 @@ use crate::{
     limits,
     queue::{
         Error, ItemView, PauseKind, QueryTaints, Queues,
+        dispatch::{regular_polls::is_overdue, waiting_claims::claim_of},
         state::{
             pauses::pauses_of,
             rows::{Channel, Item, PauseRow, QueueRow, State},
@@ -66,6 +67,9 @@ pub struct ChannelExplanation {
     /// Time until the last of its pauses ends, in ms. `None` unless all of them end by themselves.
     #[serde(rename = "+14 pause_ends_in_ms")]
     pub pause_ends_in_ms: Option<u64>,
+    /// Whether a limit blocks it, and nothing is reserved, because its worker did not ask again in time.
+    #[serde(rename = "+23 is_poll_overdue")]
+    pub is_poll_overdue: bool,
 }
 
 /// A reason why items of a channel are not delivered.
@@ -158,6 +162,10 @@ impl Answer for ExplainChannel {
             reasons.push(Reason::NoConsumerMatches { waiting: state.groups.waiting() as u64 });
         }
         let channel = channel_view(queues.channel_row(slot), &queues.items, lookup.now_ms);
+        let is_poll_overdue = matching_consumers == 0
+            && reasons.iter().any(|reason| matches!(reason, Reason::Limited(_)))
+            && claim_of(queues, slot).is_none()
+            && is_overdue(row, lookup.now_ms);
         let revision = lookup.revision;
         Ok(Step::Done(ChannelExplanation {
             revision,
@@ -166,6 +174,7 @@ impl Answer for ExplainChannel {
             reasons,
             matching_consumers,
             pause_ends_in_ms,
+            is_poll_overdue,
         }))
     }
 }

@@ -213,7 +213,7 @@ pub(in crate::queue) struct LimitHistory {
     pub(in crate::queue) polls: Polls,
 }
 
-/// Whether the worker that polls for a channel comes back. See `dispatch::regular_polls`.
+/// Whether the worker that polls for a channel comes back. See [`crate::queue::dispatch::regular_polls`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::queue) enum Polls {
     Unknown,

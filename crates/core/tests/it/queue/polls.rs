@@ -359,6 +359,17 @@ fn a_worker_that_comes_too_rarely_keeps_capacity_idle_only_once() {
 }
 
 #[test]
+fn an_explanation_says_that_a_poll_is_overdue() {
+    let (mut workers, _running) = with_kept_slot(limited_to(3));
+    let is_overdue = |bench: &Bench| bench.explain("pool=db kind=own").expect("a channel").is_poll_overdue;
+    assert!(!is_overdue(&workers.bench));
+    (0..30).for_each(|_| workers.bench.logged.pass(1000));
+    assert!(is_overdue(&workers.bench));
+    workers.bench.wait(request("own", &Order::Priority, 60_000));
+    assert!(!is_overdue(&workers.bench));
+}
+
+#[test]
 fn a_worker_that_polls_twice_and_then_stays_away_keeps_capacity_idle_ever_more_rarely() {
     assert_eq!([false, true].map(|is_busy| idle_rounds(is_busy, 2)), [[10, 31], [10, 31]]);
 }
