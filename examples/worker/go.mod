@@ -2,6 +2,6 @@ module github.com/willow-project/willow/examples/worker
 
 go 1.26
 
-require github.com/willow-project/willow/clients/go v0.0.0-20270103114034-a762cff94efb
+require github.com/willow-project/willow/clients/go v0.0.0-20270104140910-1ca5cd92d226
 
 replace github.com/willow-project/willow/clients/go => ../../clients/go
