@@ -276,6 +276,8 @@ pub enum Bug {
     OwnerWaitsForOneLimit,
     /// Queue: the first poll of each worker reserves, however many others have stayed away.
     SlowPollsReserveAgain,
+    /// Queue: an item whose worker was disconnected goes behind all waiting increments.
+    ItemLosesPosition,
 }
 
 impl Bug {

@@ -155,6 +155,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::UrgentItemUsesReservation
         | Bug::OwnerWaitsForOneLimit
         | Bug::SlowPollsReserveAgain
+        | Bug::ItemLosesPosition
         | Bug::LearnerPromotedEarly => &[],
     }
 }

@@ -18,7 +18,7 @@ use crate::{
     Feature, WaiterId,
     context::Context,
     limiter::{
-        BucketId, Limiter,
+        BucketId, Demand, Limiter,
         state::{
             bucket::{Bucket, pairs, values_of},
             rows::{BucketStarts, LimitRef, is_of_items},
@@ -194,6 +194,13 @@ impl Limiter {
 
     pub(in crate::limiter) fn is_global(&self, limit: LimitRef) -> bool {
         self.borrower.only().is_some_and(|borrower| self.rule_set.pattern(limit).get_encoded(&borrower.key).is_none())
+    }
+
+    /// Whether a claim would need a loan.
+    pub(crate) fn has_global_limit(&self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) -> bool {
+        let target = self.target_for(key_values, demand, cx.now_ms);
+        cx.work.spend(target.limits.len());
+        self.enforced(&target).any(|applied| self.is_global(applied.limit))
     }
 
     /// Whether a bucket that the queue watches belongs to a global limit.

@@ -19,6 +19,7 @@ use super::{
     next_turn::{Asker, Entrant, next_in_turn, turn_of},
     picker::{Picker, wants},
     polls::{passed_channel, show_to_polls},
+    returning_workers::note_position,
     sides::{Candidate, Side, find_taker, first_available, is_available},
     waiting_claims::{claim_of, join_wait_queue, join_wait_queue_at, note_denial, note_lost_turn},
 };
@@ -195,7 +196,7 @@ pub(super) fn move_if_blocked_beside(
 /// An increment has begun to wait. The next channel goes ahead of it, unless a claim has its turn in that wait queue already.
 pub(super) fn reserve_before_increment(
     queues: &mut Queues,
-    PassedWatch { bucket, ahead, shared }: &PassedWatch,
+    passed @ PassedWatch { bucket, ahead, shared }: &PassedWatch,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
@@ -207,8 +208,12 @@ pub(super) fn reserve_before_increment(
         let mut claims = queues.waiting_claims.caused_by(*part).take(LOOKED_AT);
         claims.any(|claim| limiter.waits_for(claim, *part) && !is_owner(limiter, claim))
     });
-    if !has_position && let Some(next) = next_to_reserve(queues, (bucket, shared), limiter, cx) {
-        join_wait_queue_at(queues, next.0, (next.1, *ahead), limiter, cx);
+    if has_position {
+        return;
+    }
+    match next_to_reserve(queues, (bucket, shared), limiter, cx) {
+        Some((slot, part)) => join_wait_queue_at(queues, slot, (part, *ahead), limiter, cx),
+        None => note_position(queues, passed, cx),
     }
 }
 

@@ -23,6 +23,7 @@ use super::{
     oversized_items::start_oversized_rechecks,
     overtaking::reserve_before_increment,
     polls::keep_for_poll,
+    returning_workers::regain_positions,
     sides::find_taker,
     take_items::Scope,
     takers::{Served, draw_like, receiver, serve_consumer},
@@ -240,7 +241,8 @@ fn serve_all_waiting(
             }
             return;
         }
-        let drawn = draw_like(&queues.consumers, &queues.queue_states, consumer, limiter, cx);
+        let is_global = matches!(open_set, Some(BlockedBy::Limit { bucket, .. }) if limiter.is_borrowed(bucket));
+        let drawn = draw_like(queues, consumer, |_| is_global, limiter, cx);
         match serve_consumer(queues, drawn, Scope::All, None, limiter, cx) {
             Served::Items if drawn != consumer => continue,
             Served::Later(scan) => {
@@ -257,6 +259,7 @@ pub(in crate::queue) fn serve_returned(queues: &mut Queues, waiter: WaiterId, li
     if let Served::Later(scan) = serve_consumer(queues, waiter, Scope::All, None, limiter, cx) {
         search_in_background(queues, waiter, scan, None, cx);
     }
+    regain_positions(queues, waiter, limiter, cx);
 }
 
 /// Nothing blocks this waiting claim any more: gives its channel to the consumer that waits longest for it, or keeps it for a poll.

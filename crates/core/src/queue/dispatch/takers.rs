@@ -16,12 +16,9 @@ use crate::{
     paging::draw::mix,
     queue::{
         Queues,
-        state::{
-            rows::{Channel, ChannelScan, Consumer},
-            tables::QueueStates,
-        },
+        state::rows::{Channel, ChannelScan},
     },
-    table::{Slot, Table},
+    table::Slot,
 };
 
 /// The oldest consumers among which a partition draws.
@@ -48,7 +45,8 @@ pub(super) fn receiver(
     limiter: &Limiter,
     cx: &mut Context,
 ) -> WaiterId {
-    let drawn = draw_like(&queues.consumers, &queues.queue_states, oldest, limiter, cx);
+    let is_global = |cx: &mut Context| limiter.has_global_limit(&queues.counter_of(slot), &queues.demand_of(slot), cx);
+    let drawn = draw_like(queues, oldest, is_global, limiter, cx);
     consumer_for(queues, slot, registered_if_needed(queues, slot, drawn, cx), cx)
 }
 
@@ -77,18 +75,21 @@ fn registered_if_needed(queues: &Queues, slot: Slot<Channel>, oldest: WaiterId, 
 /// The consumer to serve: `oldest`, or any that wants the same if they wait in other partitions, too. If all partitions served the
 /// oldest, those that do so at the same time would take their items back, and their loans would be idle meanwhile.
 pub(super) fn draw_like(
-    consumers: &Table<Consumer>,
-    states: &QueueStates,
+    queues: &Queues,
     oldest: WaiterId,
+    is_under_global_limit: impl FnOnce(&mut Context) -> bool,
     limiter: &Limiter,
     cx: &mut Context,
 ) -> WaiterId {
     if !limiter.has_loans() || !cx.has(Feature::SpreadWaiters) {
         return oldest;
     }
-    let copy = |waiter| consumers.by_key(&waiter).filter(|it| it.is_copy && it.dequeue.batch.is_none());
+    let copy = |waiter| queues.consumers.by_key(&waiter).filter(|it| it.is_copy && it.dequeue.batch.is_none());
     let Some(first) = copy(oldest) else { return oldest };
-    let alike = states[first.queue].groups.all_like(&first.dequeue).take(DRAWN_FROM);
+    if cx.has(Feature::BestItemFirst) && !is_under_global_limit(cx) {
+        return oldest;
+    }
+    let alike = queues.state(first.queue).groups.all_like(&first.dequeue).take(DRAWN_FROM);
     let alike: Vec<_> = alike.filter(|waiter| copy(*waiter).is_some()).collect();
     cx.work.spend(alike.len());
     alike.into_iter().min_by_key(|waiter| mix(cx.entropy, waiter.0)).unwrap_or(oldest)

@@ -164,6 +164,10 @@ impl WaitingClaims {
         self.by_polled.range((queue, false, Slot::MIN)..=(queue, false, Slot::MAX)).map(|(.., slot)| *slot)
     }
 
+    pub(super) fn owed(&self, queue: Slot<QueueRow>) -> impl Iterator<Item = Slot<Channel>> {
+        self.owed.range((queue, Slot::MIN)..=(queue, Slot::MAX)).map(|(_, slot)| *slot)
+    }
+
     pub(super) fn polled_once(&self) -> &PolledOnce {
         &self.polled_once
     }
@@ -257,8 +261,7 @@ impl WaitingClaims {
         if picker.is_sorted() {
             return None;
         }
-        let owed = self.owed.range((picker.queue, Slot::MIN)..=(picker.queue, Slot::MAX));
-        let owed = owed.take(OWED_LOOKED_AT).map(|(_, slot)| *slot);
+        let owed = self.owed(picker.queue).take(OWED_LOOKED_AT);
         owed.inspect(|_| cx.work.spend(picker.row_cost))
             .find(|slot| may_take(channels, &states[picker.queue], picker, *slot))
     }
