@@ -114,7 +114,7 @@ pub(in crate::queue) fn caller_is_back(queues: &mut Queues, waiter: WaiterId, li
 
 /// Ends the wait of a consumer whose deadline has come.
 pub(in crate::queue) fn wait_expired(queues: &mut Queues, slot: Slot<Consumer>, cx: &mut Context) {
-    if let Some(consumer) = remove_consumer(queues, slot) {
+    if let Some(consumer) = remove_consumer(queues, slot, cx) {
         reply_with_batch(queues, consumer, cx);
     }
 }

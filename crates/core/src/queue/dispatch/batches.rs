@@ -53,7 +53,7 @@ pub(in crate::queue) fn give_items(
     cx: &mut Context,
 ) {
     let Some(slot) = queues.consumers.slot(&waiter) else { return };
-    let mut consumer = remove_consumer(queues, slot).expect("its slot was just found");
+    let mut consumer = remove_consumer(queues, slot, cx).expect("its slot was just found");
     cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
     if consumer.dequeue.batch.is_none() {
         return cx.resolve(waiter, Ok(Outcome::Dequeued(items).into()));

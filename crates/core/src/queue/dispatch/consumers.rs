@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::regular_polls::note_end_of_wait;
 use crate::{
     Context, Reply, WaiterId,
     context::{jobs::Job, timer::Timer},
@@ -46,19 +47,24 @@ pub(in crate::queue) fn caller_leaves(queues: &mut Queues, waiter: WaiterId) {
 }
 
 /// Removes a waiting consumer.
-pub(in crate::queue) fn remove_consumer(queues: &mut Queues, slot: Slot<Consumer>) -> Option<Consumer> {
+pub(in crate::queue) fn remove_consumer(
+    queues: &mut Queues,
+    slot: Slot<Consumer>,
+    cx: &mut Context,
+) -> Option<Consumer> {
     let consumer = queues.consumers.remove(slot)?;
     let state = queues.state_mut(consumer.queue);
     state.consumer_copies -= usize::from(consumer.is_copy && !state.groups.away.contains(&consumer.waiter));
     state.groups.remove(consumer.waiter, &consumer.dequeue);
     queues.background_searches.hand_on(&mut queues.queue_states, consumer.waiter, &consumer.dequeue);
+    note_end_of_wait(queues, &consumer, cx);
     Some(consumer)
 }
 
 /// Ends a wait with a reply.
 pub(in crate::queue) fn end_wait(queues: &mut Queues, waiter: WaiterId, reply: Reply, cx: &mut Context) {
     let Some(slot) = queues.consumers.slot(&waiter) else { return };
-    if let Some(consumer) = remove_consumer(queues, slot) {
+    if let Some(consumer) = remove_consumer(queues, slot, cx) {
         cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
         return_batch(queues, consumer.queue, consumer.batch, cx);
         cx.resolve(waiter, reply);

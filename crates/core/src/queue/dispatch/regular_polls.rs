@@ -7,7 +7,7 @@
 //!                                          ▼
 //!                                       overdue: for ten minutes, only regular polls reserve in this bucket
 //! ```
-//! Under a global limit, only regular polls ever do, because a partition does not know who is overdue in the others.
+//! The time counts from the end of a request. Under a global limit, only regular polls ever do, because a partition does not know who is overdue in the others.
 
 use std::{
     collections::BTreeSet,
@@ -19,12 +19,17 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
-use super::blocked_lists::awaited_by;
+use super::{
+    blocked_lists::awaited_by,
+    picker::{Picker, wants},
+    polls::{has_waiting_worker, is_ignored},
+};
 use crate::{
+    Context,
     limiter::Limiter,
     queue::{
         Queues,
-        state::rows::{Channel, Polls, QueueRow},
+        state::rows::{Channel, Consumer, Polls, QueueRow},
     },
     table::Slot,
 };
@@ -33,6 +38,10 @@ use crate::{
 const GAP_MIN_MS: u64 = 500;
 /// The ten seconds that workers are told, and time for delays.
 const GAP_MAX_MS: u64 = 15_000;
+/// A shorter wait fits into that time for delays.
+const WAIT_MIN_MS: u64 = 3000;
+/// A wait that ends so close to its deadline has timed out, perhaps in another partition.
+const DEADLINE_SLACK_MS: u64 = 1000;
 /// How long an overdue poll counts.
 const OVERDUE_MS: u64 = 600_000;
 /// The most channels of a queue that a request is compared with. For the others, it counts if it tries them.
@@ -67,6 +76,10 @@ impl PolledOnce {
             .range((queue, from, Slot::MIN)..=(queue, to, Slot::MAX))
             .take(COMPARED_MAX)
             .map(|(.., slot)| *slot)
+    }
+
+    fn since(&self, queue: Slot<QueueRow>, from_ms: u64) -> impl Iterator<Item = Slot<Channel>> {
+        self.by_queue.range((queue, from_ms, Slot::MIN)..=(queue, u64::MAX, Slot::MAX)).map(|(.., slot)| *slot)
     }
 
     fn has_overdue(&self, bucket: Id, now_ms: u64) -> bool {
@@ -145,4 +158,36 @@ pub(super) fn note_poll(queues: &mut Queues, slot: Slot<Channel>, limiter: &Limi
     let polls = polls_for(queues.channel_row(slot)).and_one_at(now_ms);
     queues.waiting_claims.update(&mut queues.channels, slot, |history| history.polls = polls);
     was_trusted || polls == Polls::Regular
+}
+
+/// A consumer has been removed. Its worker was not away while it waited. If it has got nothing, it probably pauses, and polls again.
+pub(super) fn note_end_of_wait(queues: &mut Queues, consumer: &Consumer, cx: &mut Context) {
+    let (queue, since_ms) = (consumer.queue, consumer.deadline_ms.saturating_sub(consumer.dequeue.wait_ms));
+    if cx.now_ms.saturating_sub(since_ms) < WAIT_MIN_MS || cx.callers.is_away(consumer.waiter) {
+        return;
+    }
+    let has_timed_out = consumer.deadline_ms <= cx.after(DEADLINE_SLACK_MS);
+    let once = queues.waiting_claims.polled_once().since(queue, since_ms.saturating_sub(GAP_MAX_MS)).take(COMPARED_MAX);
+    let claims = queues.waiting_claims.unpolled(queue).take(if has_timed_out { COMPARED_MAX } else { 0 });
+    let regular = claims.filter(|slot| polls_for(queues.channel_row(*slot)) == Polls::Regular);
+    let channels: Vec<_> = once.chain(regular).collect();
+    if channels.is_empty() {
+        return;
+    }
+    let picker = Picker::new(queue, &consumer.dequeue, queues.state(queue), &mut cx.work);
+    for slot in channels {
+        if cx.work.is_spent() {
+            return;
+        }
+        cx.work.spend(picker.row_cost);
+        if !wants(&queues.channels, queues.state(queue), &picker, slot) {
+            continue;
+        }
+        if polls_for(queues.channel_row(slot)) != Polls::Regular {
+            let at_ms = *in_time(cx.now_ms).end();
+            queues.waiting_claims.update(&mut queues.channels, slot, |history| history.polls = Polls::Once { at_ms });
+        } else if !is_ignored(queues, slot) && !has_waiting_worker(queues, slot, cx) {
+            queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = true);
+        }
+    }
 }

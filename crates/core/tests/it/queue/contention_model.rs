@@ -323,7 +323,7 @@ impl Scenario {
 }
 
 /// A worker polls for an item that needs the whole limit, until it reserves.
-fn leave_overdue_poll(bench: &mut Bench, limit: u64) {
+pub(super) fn leave_overdue_poll(bench: &mut Bench, limit: u64) {
     let poll = Dequeue { wait_ms: 0, ..worker("workers = 99", Order::Priority) };
     bench.enqueue(with(item("pool=db own=false workers=99", ""), |it| it.weight = u32::try_from(limit).ok()));
     for _ in 0..2 {
