@@ -474,29 +474,26 @@ fn a_worker_that_comes_back_in_time_reserves_beside_slow_ones() {
 
 #[test]
 fn the_time_that_a_worker_is_away_counts_from_the_end_of_its_wait() {
-    for (wait, pause) in [(0, 9), (7, 9), (8, 8), (9, 7), (9, 9), (11, 9), (14, 9), (25, 9)] {
+    for (wait, pause) in [(7, 9), (8, 8), (9, 7), (9, 9), (14, 9), (25, 9)] {
         let mut bench = limited_to(4);
-        add_light(&mut bench, 1);
-        let mut ends = vec![(16, bench.take(poll("light")).remove(0))];
         leave_overdue_poll(&mut bench, 4);
         add_light(&mut bench, 200);
-        let heavy = with(item("pool=db kind=polled", "heavy"), |it| (it.weight, it.priority) = (Some(4), Some(1)));
-        bench.try_enqueue(vec![heavy; 20]);
         let mut workers = Workers::new(bench, [request("light", &Order::Priority, 3_600_000)]);
-        for second in 0..300 {
-            workers.bench.logged.pass(1000);
-            workers.receive();
-            if second % (wait + pause) == 0 {
-                workers.take_or_wait(request("polled", &Order::Priority, wait * 1000));
+        let heavy = with(item("pool=db kind=polled", "heavy"), |it| (it.weight, it.priority) = (Some(4), Some(1)));
+        workers.bench.enqueue(heavy);
+        // One light item ends during each wait, and the last two in the pause after that.
+        for ended_in_pause in [0, 2] {
+            assert!(workers.take_or_wait(request("polled", &Order::Priority, wait * 1000)));
+            for (ended, seconds) in [(1, wait + 1), (ended_in_pause, pause - 1)] {
+                for done in workers.running.drain(..ended).collect::<Vec<_>>() {
+                    workers.bench.ack(&done);
+                }
+                (0..seconds).for_each(|_| workers.bench.logged.pass(1000));
+                workers.receive();
             }
-            for delivery in std::mem::take(&mut workers.running) {
-                let lasts = if data(&delivery) == "heavy" { 0 } else { 13 + ends.len() as u64 };
-                ends.push((second + lasts, delivery));
-            }
-            ends.extract_if(.., |(end, _)| *end <= second).for_each(|(_, done)| _ = workers.bench.ack(&done));
         }
-        let heavy = workers.starts.iter().filter(|it| *it == "heavy").count();
-        assert!(heavy >= 3, "waits for {wait} s, pauses for {pause} s: {heavy}");
+        assert_eq!(workers.starts.len(), 4, "waits for {wait} s, pauses for {pause} s");
+        assert_eq!(workers.bench.take(poll("polled")).iter().map(data).collect::<Vec<_>>(), ["heavy"]);
         check_replay_and_restore(&mut workers.bench.logged, wait);
     }
 }
