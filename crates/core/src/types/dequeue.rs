@@ -112,7 +112,10 @@ pub enum TolerationOperator {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AwaitedPoll {
     /// It shows that the worker comes back, so that it can reserve.
-    AsSecond,
+    InSeries {
+        /// For how long it has done so. The longest series is continued, because a request reaches only one partition.
+        lasted_ms: u64,
+    },
     /// Capacity is reserved, and is idle or about to lapse unless that worker comes.
     ForReservation,
 }

@@ -11,7 +11,7 @@ use super::{
     limit_turns::{next_of_each_weight, stop_under_limit, turn_after},
     overtaking::{move_if_blocked_beside, next_to_reserve},
     picker::Picker,
-    polls::{has_waiting_worker, passed_channel, show_to_polls},
+    polls::{has_waiting_worker, passed_channels, show_to_polls},
     waiting_claims::{entry_without_claim, join_wait_queue},
 };
 use crate::{
@@ -90,10 +90,10 @@ pub(super) fn reserve_after_request(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
-    if cx.has(Feature::BestItemFirst)
-        && let Some(passed) = passed_channel(queues, &[(bucket, u64::MAX)], None, cx)
-    {
-        show_to_polls(queues, passed, amount, limiter);
+    if cx.has(Feature::BestItemFirst) {
+        for passed in passed_channels(queues, &[(bucket, u64::MAX)], None, cx) {
+            show_to_polls(queues, passed, amount, limiter);
+        }
     }
     let overtaken = queues.heavy_channels.blocked_by(bucket).take(COMPARED).find(|slot| {
         cx.work.spend(1);

@@ -20,6 +20,7 @@ use super::{
     overtaking::move_if_blocked_beside,
     picker::{Picker, wants},
     polls::{is_kept, is_polled},
+    regular_polls::{note_absence, note_poll},
     sides::find_taker,
     waiting_claims::{CHECK_EVERY_MS, LIMIT_CHANGES_MIN, claim_of, is_crowded_out},
 };
@@ -28,7 +29,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         Queues, ROW_CHANGED,
-        state::rows::{BlockedBy, Channel, Polls, QueueRow},
+        state::rows::{BlockedBy, Channel, QueueRow},
     },
     table::Slot,
     types::dequeue::Dequeue,
@@ -54,10 +55,11 @@ pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter,
             let is_borrowed = awaited_by(queues.channel_row(slot)).is_some_and(|bucket| limiter.is_borrowed(bucket));
             let lapses = queues.channel_row(slot).limit_history.as_ref().map_or(0, |history| history.lapses);
             lapse(queues, slot, limiter, cx);
+            let was_idle = is_kept || has_stayed_away && is_borrowed && !bugs::is_on(Bug::SlowPollsReserveAgain);
             if has_stayed_away {
-                queues.waiting_claims.update(&mut queues.channels, slot, |it| it.polls = Polls::overdue_at(cx.now_ms));
+                queues.waiting_claims.update(&mut queues.channels, slot, |it| note_absence(it, was_idle, cx.now_ms));
             }
-            if is_kept || has_stayed_away && is_borrowed && !bugs::is_on(Bug::SlowPollsReserveAgain) {
+            if was_idle {
                 queues.waiting_claims.update(&mut queues.channels, slot, |it| {
                     (it.is_unwanted, it.ignored_polls) = (false, LIMIT_CHANGES_MIN << lapses);
                     it.lapses = (lapses + 1).min(DOUBLINGS_MAX);
@@ -145,11 +147,10 @@ pub(in crate::queue) fn keep_wanted_claims(
     for slot in wanted_of(queues, unwanted, (queue, dequeue), limiter, cx) {
         queues.waiting_claims.check_again(&mut queues.channels, slot, false, cx);
     }
-    let awaited = queues.waiting_claims.polled_once().awaited(queue, cx.now_ms).collect();
+    let awaited = queues.waiting_claims.polled_channels().awaited(queue, cx.now_ms).collect();
     for slot in wanted_of(queues, awaited, (queue, dequeue), limiter, cx) {
-        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.polls = Polls::Regular);
         // Other work shows a channel to polls by passing it, which borrowers with long jobs do not.
-        if may_preempt(queues, slot, limiter, cx) {
+        if note_poll(queues, slot, limiter, cx.now_ms) && may_preempt(queues, slot, limiter, cx) {
             queues.unblock_channel(slot, limiter);
         }
     }

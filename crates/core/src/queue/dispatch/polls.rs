@@ -9,7 +9,7 @@
 //! Within the guarantee of a share, the first poll is enough. If no poll comes in time, the claim [lapses](super::lapsed_claims), and at least the next ten are ignored.
 //! Otherwise, a slow worker would keep the capacity idle after each of its polls, and never get it. [`super::regular_polls`] does the same for many slow workers.
 
-use std::cell::LazyCell;
+use std::cell::{Cell, LazyCell};
 
 use willow_model::{
     Id,
@@ -19,7 +19,7 @@ use willow_model::{
 use super::{
     channel_order::ChannelOrder,
     picker::{Picker, may_take, wants},
-    regular_polls::is_trusted,
+    regular_polls::{is_trusted, polls_for},
     sides::{COMPARED_MAX, is_served, rank_of, takers_of},
     waiting_claims::{claim_of, entry_without_claim},
 };
@@ -32,7 +32,7 @@ use crate::{
         Queues,
         state::{
             pauses::pause_of,
-            rows::{BlockedBy, Channel, QueueRow},
+            rows::{BlockedBy, Channel, Polls, QueueRow},
         },
     },
     table::Slot,
@@ -41,6 +41,8 @@ use crate::{
 
 /// The most sets of a bucket that are looked at, and the most channels of each.
 const LOOKED_AT: usize = 16;
+/// The first channels of a set, among which those are drawn.
+const DRAWN_FROM: usize = 512;
 
 pub(super) fn has_waiting_worker(queues: &Queues, slot: Slot<Channel>, cx: &mut Context) -> bool {
     !takers_of(queues, slot, COMPARED_MAX, cx).is_empty()
@@ -48,34 +50,62 @@ pub(super) fn has_waiting_worker(queues: &Queues, slot: Slot<Channel>, cx: &mut 
 
 /// The oldest blocked channel for which no worker waits, and that an increment passes, or else the item that a consumer is about to take. It might be
 /// its turn, unless that consumer wants it too, or priorities decide.
-pub(super) fn passed_channel(
+///
+/// If its polls may reserve nothing, it is soon blocked again, and would hide the others for good. Then some that are drawn follow it.
+pub(super) fn passed_channels(
     queues: &Queues,
     parts: &[(Id, u64)],
     item: Option<(Slot<Channel>, &Picker<'_>)>,
     cx: &mut Context,
-) -> Option<Slot<Channel>> {
+) -> Vec<Slot<Channel>> {
+    let mut passed = passed_from(queues, parts, item, false, cx);
+    let may_be_slow = |slot: &Slot<Channel>| {
+        is_ignored(queues, *slot) || matches!(polls_for(queues.channel_row(*slot)), Polls::Since { .. })
+    };
+    if passed.first().is_some_and(may_be_slow) && queues.waiting_claims.polled_channels().has_any_slow(parts, cx.now_ms)
+    {
+        passed.extend(passed_from(queues, parts, item, true, cx));
+    }
+    passed
+}
+
+/// The first such channel, or several from a drawn position on.
+fn passed_from(
+    queues: &Queues,
+    parts: &[(Id, u64)],
+    item: Option<(Slot<Channel>, &Picker<'_>)>,
+    is_drawn: bool,
+    cx: &mut Context,
+) -> Vec<Slot<Channel>> {
     let draw = mix(cx.entropy, cx.revision().0);
     let of_part = |(bucket, most): &(Id, u64)| {
         let (bucket, most, sets) = (*bucket, *most, queues.blocked_sets.sets_under(*bucket, draw).take(LOOKED_AT));
         sets.filter(move |(_, weight)| *weight <= most)
             .map(move |(queue, weight)| (queue, BlockedBy::Limit { bucket, weight }))
     };
+    let skipped = Cell::new(0);
     let ahead = |(queue, set)| {
         let ranked = item.filter(|(_, picker)| queue == picker.queue && picker.dequeue.is_ranked());
         let before = ranked.and_then(|(slot, _)| rank_of(queues, slot));
         let order = if before.is_some() { ChannelOrder::Priority } else { ChannelOrder::Oldest };
-        let channels = queues.state(queue).pools.blocked_set(set)?.in_order(order).take(LOOKED_AT);
+        let set = queues.state(queue).pools.blocked_set(set)?;
+        let count = if is_drawn { set.in_order(order).take(DRAWN_FROM).count() } else { 0 };
+        skipped.set(skipped.get() + count);
+        let first = (draw as usize % count.max(1) / LOOKED_AT) * LOOKED_AT;
+        let channels = set.in_order(order).skip(first).take(LOOKED_AT);
         Some(channels.take_while(move |other| before.is_none() || rank_of(queues, *other) < before).enumerate())
     };
     let mut others: Vec<_> = parts.iter().flat_map(of_part).take(LOOKED_AT).filter_map(ahead).flatten().collect();
-    cx.work.spend(others.len());
+    cx.work.spend(others.len() + skipped.get() / LOOKED_AT);
     others.retain(|(_, other)| {
         item.is_none_or(|(_, picker)| !wants(&queues.channels, queues.state(picker.queue), picker, *other))
     });
     let age = |slot| queues.channel_row(slot).state.pool_entry.map(|entry| ChannelOrder::Oldest.rank(&entry, slot));
     others.sort_by_cached_key(|(position, other)| (*position, age(*other)));
-    let mut others = others.into_iter().map(|(_, other)| other).take(LOOKED_AT);
-    others.find(|other| entry_without_claim(queues, *other, cx).is_some() && !has_waiting_worker(queues, *other, cx))
+    let others = others.into_iter().map(|(_, other)| other).take(LOOKED_AT);
+    let others = others
+        .filter(|other| entry_without_claim(queues, *other, cx).is_some() && !has_waiting_worker(queues, *other, cx));
+    others.take(if is_drawn { LOOKED_AT } else { 1 }).collect()
 }
 
 /// Lets the next poll that wants a channel try it, because work of this amount has passed it.
@@ -146,7 +176,9 @@ pub(in crate::queue) fn awaits_poll(
     if polled.filter(|slot| is_kept(queues, *slot, limiter) || is_unwanted(*slot)).any(is_wanted) {
         return Some(AwaitedPoll::ForReservation);
     }
-    queues.waiting_claims.polled_once().awaited(queue, now_ms).any(is_wanted).then_some(AwaitedPoll::AsSecond)
+    let awaited = queues.waiting_claims.polled_channels().awaited(queue, now_ms).filter(|slot| is_wanted(*slot));
+    let lasted_ms = awaited.filter_map(|slot| polls_for(queues.channel_row(slot)).lasted_ms(now_ms)).max()?;
+    Some(AwaitedPoll::InSeries { lasted_ms })
 }
 
 /// Whether the Limiter keeps capacity for the next item of a channel.

@@ -1,13 +1,14 @@
 //! Capacity that is kept for a [poll](super::polls) is idle until its worker comes back. Many workers that poll rarely would take turns to
-//! keep a bucket idle for good, however rarely each of them may reserve. So once one has stayed away, the others have to come twice.
+//! keep a bucket idle for good, however rarely each of them may reserve. So the worse a bucket has fared in the last ten minutes, the longer a
+//! worker must have kept coming, at most 15 s after the end of each request:
 //!
-//! ```text
-//!  unknown ── a poll would reserve ──► seen once ── another one, 0.5 to 15 s later ──► regular, until its item starts or its claim lapses
-//!                                          │ none
-//!                                          ▼
-//!                                       overdue: for ten minutes, only regular polls reserve in this bucket
-//! ```
-//! The time counts from the end of a request. Under a global limit, only regular polls ever do, because a partition does not know who is overdue in the others.
+//! | The bucket | A poll reserves |
+//! |---|---|
+//! | has seen no worker stay away | at once |
+//! | has, or is global, because a partition does not know about the others | if it is the second one |
+//! | was idle for workers that had come twice | after 10 s of polls, doubled for each further such channel |
+//!
+//! The work of a share never needs more than two polls, because it only keeps its own guarantee idle.
 
 use std::{
     collections::BTreeSet,
@@ -29,7 +30,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         Queues,
-        state::rows::{Channel, Consumer, Polls, QueueRow},
+        state::rows::{Channel, Consumer, LimitHistory, Polls, QueueRow},
     },
     table::Slot,
 };
@@ -42,59 +43,70 @@ const GAP_MAX_MS: u64 = 15_000;
 const WAIT_MIN_MS: u64 = 3000;
 /// A wait that ends so close to its deadline has timed out, perhaps in another partition.
 const DEADLINE_SLACK_MS: u64 = 1000;
-/// How long an overdue poll counts.
+/// How long polls must last after one regular worker has stayed away, and the most such workers that double it.
+const PROOF_MS: u64 = 10_000;
+const MISSED_MAX: usize = 4;
+/// How long it counts that a worker has stayed away.
 const OVERDUE_MS: u64 = 600_000;
 /// The most channels of a queue that a request is compared with. For the others, it counts if it tries them.
 const COMPARED_MAX: usize = 256;
 
-/// The channels with [`Polls::Once`], by its time. Derived.
+/// The channels whose workers have yet to show that they come back, or have stayed away. Derived.
 #[derive(Debug, Default)]
-pub(super) struct PolledOnce {
+pub(super) struct PolledChannels {
+    /// Those with [`Polls::Since`], by their last poll.
     by_queue: BTreeSet<(Slot<QueueRow>, u64, Slot<Channel>)>,
     by_bucket: BTreeSet<(Id, u64, Slot<Channel>)>,
+    /// By [`LimitHistory::missed_ms`].
+    missed: BTreeSet<(Id, u64, Slot<Channel>)>,
 }
 
-impl PolledOnce {
-    pub(super) fn insert(&mut self, slot: Slot<Channel>, channel: &Channel) {
-        if let Some((bucket, at_ms)) = polled_once(channel) {
-            self.by_queue.insert((channel.queue, at_ms, slot));
-            self.by_bucket.insert((bucket, at_ms, slot));
+impl PolledChannels {
+    pub(super) fn insert(&mut self, slot: Slot<Channel>, queue: Slot<QueueRow>, history: &LimitHistory) {
+        if let Polls::Since { last_ms, .. } = history.polls {
+            self.by_queue.insert((queue, last_ms, slot));
+            self.by_bucket.insert((history.bucket, last_ms, slot));
+        }
+        self.missed.extend(history.missed_ms.map(|at_ms| (history.bucket, at_ms, slot)));
+    }
+
+    pub(super) fn remove(&mut self, slot: Slot<Channel>, queue: Slot<QueueRow>, history: &LimitHistory) {
+        if let Polls::Since { last_ms, .. } = history.polls {
+            self.by_queue.remove(&(queue, last_ms, slot));
+            self.by_bucket.remove(&(history.bucket, last_ms, slot));
+        }
+        if let Some(at_ms) = history.missed_ms {
+            self.missed.remove(&(history.bucket, at_ms, slot));
         }
     }
 
-    pub(super) fn remove(&mut self, slot: Slot<Channel>, channel: &Channel) {
-        if let Some((bucket, at_ms)) = polled_once(channel) {
-            self.by_queue.remove(&(channel.queue, at_ms, slot));
-            self.by_bucket.remove(&(bucket, at_ms, slot));
-        }
-    }
-
-    /// The channels whose polls are regular if one comes now.
+    /// The channels for which a poll counts if it comes now.
     pub(super) fn awaited(&self, queue: Slot<QueueRow>, now_ms: u64) -> impl Iterator<Item = Slot<Channel>> {
-        let (from, to) = in_time(now_ms).into_inner();
-        self.by_queue
-            .range((queue, from, Slot::MIN)..=(queue, to, Slot::MAX))
-            .take(COMPARED_MAX)
-            .map(|(.., slot)| *slot)
+        self.last_polled(queue, in_time(now_ms))
     }
 
-    fn since(&self, queue: Slot<QueueRow>, from_ms: u64) -> impl Iterator<Item = Slot<Channel>> {
-        self.by_queue.range((queue, from_ms, Slot::MIN)..=(queue, u64::MAX, Slot::MAX)).map(|(.., slot)| *slot)
+    fn last_polled(&self, queue: Slot<QueueRow>, times: RangeInclusive<u64>) -> impl Iterator<Item = Slot<Channel>> {
+        let channels = self.by_queue.range((queue, *times.start(), Slot::MIN)..=(queue, *times.end(), Slot::MAX));
+        channels.take(COMPARED_MAX).map(|(.., slot)| *slot)
     }
 
-    fn has_overdue(&self, bucket: Id, now_ms: u64) -> bool {
-        let Range { start: from, end: to } = overdue(now_ms);
-        self.by_bucket.range((bucket, from, Slot::MIN)..(bucket, to, Slot::MIN)).next().is_some()
+    /// Whether a worker has stayed away under one of these buckets.
+    pub(super) fn has_any_slow(&self, parts: &[(Id, u64)], now_ms: u64) -> bool {
+        parts.iter().any(|(bucket, _)| self.proof_ms(*bucket, now_ms) > 0)
+    }
+
+    /// For how long polls must have come before they reserve in a bucket that is not global.
+    fn proof_ms(&self, bucket: Id, now_ms: u64) -> u64 {
+        let Range { start, end } = overdue(now_ms);
+        match self.missed.range((bucket, start, Slot::MIN)..=(bucket, u64::MAX, Slot::MAX)).take(MISSED_MAX).count() {
+            0 if self.by_bucket.range((bucket, start, Slot::MIN)..(bucket, end, Slot::MIN)).next().is_none() => 0,
+            0 => GAP_MIN_MS,
+            missed => PROOF_MS << (missed - 1),
+        }
     }
 }
 
-fn polled_once(channel: &Channel) -> Option<(Id, u64)> {
-    let history = channel.limit_history.as_ref()?;
-    let Polls::Once { at_ms } = history.polls else { return None };
-    Some((history.bucket, at_ms))
-}
-
-/// When the first poll must have come for this one to be regular.
+/// When the last poll must have come for this one to count.
 fn in_time(now_ms: u64) -> RangeInclusive<u64> {
     now_ms.saturating_sub(GAP_MAX_MS)..=now_ms.saturating_sub(GAP_MIN_MS)
 }
@@ -105,34 +117,45 @@ fn overdue(now_ms: u64) -> Range<u64> {
 
 /// Whether the last worker that a limit has refused this channel did not come back in time.
 pub(in crate::queue) fn is_overdue(channel: &Channel, now_ms: u64) -> bool {
-    polled_once(channel).is_some_and(|(_, at_ms)| overdue(now_ms).contains(&at_ms))
+    matches!(polls_for(channel), Polls::Since { last_ms, .. } if overdue(now_ms).contains(&last_ms))
 }
 
 impl Polls {
     /// After a poll that comes now.
-    pub(super) fn and_one_at(self, now_ms: u64) -> Self {
+    fn and_one_at(self, now_ms: u64, proof_ms: u64) -> Self {
         match self {
-            Self::Once { at_ms } if in_time(now_ms).contains(&at_ms) => Self::Regular,
-            Self::Once { at_ms } if at_ms > *in_time(now_ms).end() => self,
-            Self::Unknown | Self::Once { .. } => Self::Once { at_ms: now_ms },
-            Self::Regular => self,
+            Self::Since { first_ms, last_ms } if in_time(now_ms).contains(&last_ms) => {
+                match now_ms.saturating_sub(first_ms) {
+                    for_ms if for_ms >= proof_ms => Self::Regular { for_ms },
+                    _ => Self::Since { first_ms, last_ms: now_ms },
+                }
+            }
+            Self::Since { last_ms, .. } if last_ms > *in_time(now_ms).end() => self,
+            Self::Regular { for_ms } if for_ms >= proof_ms => self,
+            Self::Unknown | Self::Since { .. } | Self::Regular { .. } => {
+                Self::Since { first_ms: now_ms, last_ms: now_ms }
+            }
         }
     }
 
-    /// Whichever of the two becomes regular first.
-    pub(super) fn or(self, other: Self, now_ms: u64) -> Self {
-        let distance = |polls: &Self| match *polls {
-            Self::Regular => (0, 0),
-            Self::Once { at_ms } if at_ms >= *in_time(now_ms).start() => (1, at_ms),
-            Self::Once { .. } => (2, 0),
-            Self::Unknown => (3, 0),
-        };
-        std::cmp::min_by_key(self, other, distance)
+    /// For how long they have come, if one comes now.
+    pub(super) fn lasted_ms(self, now_ms: u64) -> Option<u64> {
+        match self {
+            Self::Regular { for_ms } => Some(for_ms),
+            Self::Since { first_ms, last_ms } if last_ms >= *in_time(now_ms).start() => {
+                Some(now_ms.saturating_sub(first_ms))
+            }
+            Self::Unknown | Self::Since { .. } => None,
+        }
     }
 
-    /// After no poll has come for a claim.
-    pub(super) fn overdue_at(now_ms: u64) -> Self {
-        Self::Once { at_ms: in_time(now_ms).start().saturating_sub(1) }
+    /// Whichever of the two have come for longer.
+    pub(super) fn or(self, other: Self, now_ms: u64) -> Self {
+        std::cmp::max_by_key(self, other, |polls| (polls.lasted_ms(now_ms), *polls != Self::Unknown))
+    }
+
+    pub(super) const fn are_regular(self) -> bool {
+        matches!(self, Self::Regular { .. })
     }
 }
 
@@ -140,24 +163,45 @@ pub(super) fn polls_for(channel: &Channel) -> Polls {
     channel.limit_history.as_ref().map_or(Polls::Unknown, |history| history.polls)
 }
 
-/// Whether capacity is kept for the polls of a channel, as far as this module decides.
-pub(super) fn is_trusted(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> bool {
+fn proof_ms(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> u64 {
     let channel = queues.channel_row(slot);
     let buckets = [awaited_by(channel), channel.limit_history.as_ref().map(|history| history.bucket)];
-    let needs_regular =
-        |bucket| limiter.is_borrowed(bucket) || queues.waiting_claims.polled_once().has_overdue(bucket, now_ms);
-    polls_for(channel) == Polls::Regular
-        || !buckets.into_iter().flatten().any(needs_regular)
-        || bugs::is_on(Bug::SlowPollsReserveAgain)
+    let of_bucket = |bucket| {
+        let least_ms = if limiter.is_borrowed(bucket) { GAP_MIN_MS } else { 0 };
+        queues.waiting_claims.polled_channels().proof_ms(bucket, now_ms).max(least_ms)
+    };
+    let is_owner =
+        || limiter.has_shares() && limiter.is_guaranteed(&queues.counter_of(slot), &queues.demand_of(slot), now_ms);
+    match buckets.into_iter().flatten().map(of_bucket).max().unwrap_or(0) {
+        _ if bugs::is_on(Bug::SlowPollsReserveAgain) => 0,
+        ms if ms > GAP_MIN_MS && is_owner() => GAP_MIN_MS,
+        ms => ms,
+    }
 }
 
-/// Notes a poll that would reserve for a channel. True if it may.
+/// Whether capacity is kept for the polls of a channel, as far as this module decides.
+pub(super) fn is_trusted(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> bool {
+    let for_ms = if let Polls::Regular { for_ms } = polls_for(queues.channel_row(slot)) { for_ms } else { 0 };
+    for_ms >= proof_ms(queues, slot, limiter, now_ms)
+}
+
+/// Notes a poll for a channel. True if it may reserve.
 pub(super) fn note_poll(queues: &mut Queues, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> bool {
     // Its own last poll may be the overdue one.
-    let was_trusted = is_trusted(queues, slot, limiter, now_ms);
-    let polls = polls_for(queues.channel_row(slot)).and_one_at(now_ms);
-    queues.waiting_claims.update(&mut queues.channels, slot, |history| history.polls = polls);
-    was_trusted || polls == Polls::Regular
+    let (proof_ms, channel) = (proof_ms(queues, slot, limiter, now_ms), queues.channel_row(slot));
+    let (polls, was_overdue) = (polls_for(channel).and_one_at(now_ms, proof_ms), is_overdue(channel, now_ms));
+    queues.waiting_claims.update(&mut queues.channels, slot, |history| {
+        history.polls = polls;
+        history.missed_ms = history.missed_ms.map(|at_ms| if was_overdue { now_ms } else { at_ms });
+    });
+    proof_ms == 0 || polls.are_regular()
+}
+
+/// No poll has come for the claim of a channel.
+pub(super) fn note_absence(history: &mut LimitHistory, was_idle: bool, now_ms: u64) {
+    let last_ms = in_time(now_ms).start().saturating_sub(1);
+    history.missed_ms = if was_idle && history.polls.are_regular() { Some(now_ms) } else { history.missed_ms };
+    history.polls = Polls::Since { first_ms: last_ms, last_ms };
 }
 
 /// A consumer has been removed. Its worker was not away while it waited. If it has got nothing, it probably pauses, and polls again.
@@ -167,10 +211,11 @@ pub(super) fn note_end_of_wait(queues: &mut Queues, consumer: &Consumer, cx: &mu
         return;
     }
     let has_timed_out = consumer.deadline_ms <= cx.after(DEADLINE_SLACK_MS);
-    let once = queues.waiting_claims.polled_once().since(queue, since_ms.saturating_sub(GAP_MAX_MS)).take(COMPARED_MAX);
+    let unproven =
+        queues.waiting_claims.polled_channels().last_polled(queue, since_ms.saturating_sub(GAP_MAX_MS)..=u64::MAX);
     let claims = queues.waiting_claims.unpolled(queue).take(if has_timed_out { COMPARED_MAX } else { 0 });
-    let regular = claims.filter(|slot| polls_for(queues.channel_row(*slot)) == Polls::Regular);
-    let channels: Vec<_> = once.chain(regular).collect();
+    let regular = claims.filter(|slot| polls_for(queues.channel_row(*slot)).are_regular());
+    let channels: Vec<_> = unproven.chain(regular).collect();
     if channels.is_empty() {
         return;
     }
@@ -183,9 +228,11 @@ pub(super) fn note_end_of_wait(queues: &mut Queues, consumer: &Consumer, cx: &mu
         if !wants(&queues.channels, queues.state(queue), &picker, slot) {
             continue;
         }
-        if polls_for(queues.channel_row(slot)) != Polls::Regular {
-            let at_ms = *in_time(cx.now_ms).end();
-            queues.waiting_claims.update(&mut queues.channels, slot, |history| history.polls = Polls::Once { at_ms });
+        if let Polls::Since { first_ms, .. } = polls_for(queues.channel_row(slot)) {
+            let last_ms = *in_time(cx.now_ms).end();
+            queues
+                .waiting_claims
+                .update(&mut queues.channels, slot, |history| history.polls = Polls::Since { first_ms, last_ms });
         } else if !is_ignored(queues, slot) && !has_waiting_worker(queues, slot, cx) {
             queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = true);
         }

@@ -13,7 +13,7 @@ use willow_model::bugs::{self, Bug};
 use super::{
     blocked_lists::awaited_by,
     picker::{Picker, wants},
-    polls::passed_channel,
+    polls::passed_channels,
     waiting_claims::{entry_without_claim, join_wait_queue},
 };
 use crate::{
@@ -30,7 +30,7 @@ pub(super) fn note_position(queues: &mut Queues, PassedWatch { bucket, ahead, ..
     if cx.callers.away.is_empty() {
         return;
     }
-    let Some(slot) = passed_channel(queues, &bucket.parts, None, cx) else { return };
+    let Some(&slot) = passed_channels(queues, &bucket.parts, None, cx).first() else { return };
     let channel = queues.channel_row(slot);
     if let Some(part) = awaited_by(channel).filter(|_| !queues.state(channel.queue).groups.away.is_empty()) {
         queues.waiting_claims.change_limit_history(&mut queues.channels, slot, part, |it| {

@@ -20,7 +20,7 @@ use willow_model::{
 use super::{
     blocked_lists::awaited_by,
     picker::{Picker, may_take},
-    regular_polls::PolledOnce,
+    regular_polls::PolledChannels,
 };
 use crate::{
     Context, Feature, WaiterId,
@@ -67,7 +67,7 @@ pub(in crate::queue) struct WaitingClaims {
     by_polled: BTreeSet<(Slot<QueueRow>, bool, Slot<Channel>)>,
     /// Ready channels that have waited for a bucket, and were not tried since.
     released: BTreeSet<(Id, Slot<QueueRow>, Slot<Channel>)>,
-    polled_once: PolledOnce,
+    polled_channels: PolledChannels,
     /// When [`Timer::Claims`] is due.
     timer_ms: Option<u64>,
 }
@@ -77,7 +77,7 @@ impl WaitingClaims {
     pub(in crate::queue) fn insert(&mut self, slot: Slot<Channel>, channel: &Channel) {
         let Some(history) = &channel.limit_history else { return };
         self.note_released(slot, channel);
-        self.polled_once.insert(slot, channel);
+        self.polled_channels.insert(slot, channel.queue, history);
         self.owed.extend(history.is_owed.then_some((channel.queue, slot)));
         if let Some(claim) = history.waiter {
             self.channels.insert(claim, slot);
@@ -92,7 +92,7 @@ impl WaitingClaims {
     fn remove(&mut self, slot: Slot<Channel>, channel: &Channel) {
         let Some(history) = &channel.limit_history else { return };
         self.released.remove(&(history.bucket, channel.queue, slot));
-        self.polled_once.remove(slot, channel);
+        self.polled_channels.remove(slot, channel.queue, history);
         self.owed.remove(&(channel.queue, slot));
         if let Some(claim) = history.waiter {
             self.channels.remove(&claim);
@@ -168,8 +168,8 @@ impl WaitingClaims {
         self.owed.range((queue, Slot::MIN)..=(queue, Slot::MAX)).map(|(_, slot)| *slot)
     }
 
-    pub(super) fn polled_once(&self) -> &PolledOnce {
-        &self.polled_once
+    pub(super) fn polled_channels(&self) -> &PolledChannels {
+        &self.polled_channels
     }
 
     pub(super) fn check_again(
@@ -192,7 +192,9 @@ impl WaitingClaims {
         has_lapsed: bool,
         cx: &Context,
     ) {
-        let Some(LimitHistory { bucket, waiter, polls, .. }) = channels[slot].limit_history.as_deref().copied() else {
+        let Some(LimitHistory { bucket, waiter, polls, missed_ms, .. }) =
+            channels[slot].limit_history.as_deref().copied()
+        else {
             return;
         };
         self.cancel(channels, slot);
@@ -200,6 +202,7 @@ impl WaitingClaims {
         let position = waiter.filter(|_| !has_lapsed && cx.has(Feature::BestItemFirst));
         let owe = |it: &mut LimitHistory| {
             (it.is_owed, it.is_unwanted, it.position, it.polls) = (true, has_lapsed, position, polls);
+            it.missed_ms = missed_ms;
         };
         self.change_limit_history(channels, slot, bucket, owe);
     }
@@ -302,6 +305,7 @@ impl WaitingClaims {
             stays_listed: false,
             missed_polls: 0,
             lapses: 0,
+            missed_ms: None,
             polls: Polls::Unknown,
         };
         let history = channel.limit_history.get_or_insert_with(|| Box::new(first));

@@ -3,6 +3,7 @@
 mod content_type;
 mod item_layout;
 pub(in crate::queue) mod item_list;
+mod limit_history;
 mod notes;
 mod purge;
 mod rare;
@@ -15,6 +16,7 @@ use willow_model::{Id, Key, KeyValues, Origin, Revision, Value};
 use willow_query::Query;
 
 pub(in crate::queue) use self::content_type::ContentType;
+pub(in crate::queue) use self::limit_history::{LimitHistory, Polls};
 pub(in crate::queue) use self::notes::{ItemNotes, Membership};
 pub(in crate::queue) use self::purge::{ArchivePosition, PurgePosition, PurgeRow, PurgedList, RedrivePass};
 pub(in crate::queue) use self::rare::{Rare, RareFields};
@@ -168,60 +170,6 @@ pub(crate) struct Channel {
     /// Whether it waits until that limit has any capacity, whatever its next item needs: see [`crate::queue::dispatch::denials`].
     #[serde(rename = "+23 waits_for_any")]
     pub(in crate::queue) waits_for_any: bool,
-}
-
-/// Which limits have blocked a channel. See [`crate::queue::dispatch::waiting_claims`].
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(in crate::queue) struct LimitHistory {
-    /// The bucket that blocked it last.
-    pub(in crate::queue) bucket: Id,
-    /// How often this was another bucket than before, or it has lost its turn.
-    pub(in crate::queue) changes: u32,
-    /// The channel's claim, if it waits in the wait queues of the Limiter.
-    pub(in crate::queue) waiter: Option<WaiterId>,
-    /// Whether its claim was ready when no consumer waited.
-    #[serde(rename = "+12 is_owed")]
-    pub(in crate::queue) is_owed: bool,
-    /// When its waiting claim is next checked for a worker, in ms since the Unix epoch.
-    #[serde(rename = "+23 check_ms")]
-    pub(in crate::queue) check_ms: Option<u64>,
-    /// Whether the last check has found no worker, and none has asked for it since. Without a waiting claim, that has lapsed.
-    #[serde(rename = "+23 is_unwanted")]
-    pub(in crate::queue) is_unwanted: bool,
-    /// The position of the claim that was ready when no consumer waited. Its next claim gets it back.
-    #[serde(rename = "+23 position")]
-    pub(in crate::queue) position: Option<WaiterId>,
-    /// The amount of the work that has passed it while no worker waited for it, if it is ready only because of that.
-    #[serde(rename = "+23 passed_by")]
-    pub(in crate::queue) passed_by: Option<u64>,
-    /// Whether its claim waits for a worker that polls.
-    #[serde(rename = "+23 is_polled")]
-    pub(in crate::queue) is_polled: bool,
-    /// So many polls reserve nothing, because none came in time for its claim.
-    #[serde(rename = "+23 ignored_polls")]
-    pub(in crate::queue) ignored_polls: u32,
-    /// Whether it returns to the list of the bucket with its next item, which has to wait for the one in flight.
-    #[serde(rename = "+23 stays_listed")]
-    pub(in crate::queue) stays_listed: bool,
-    /// The turns that polls have lost for the channels which were first in their order, modulo ten.
-    #[serde(rename = "+23 missed_polls")]
-    pub(in crate::queue) missed_polls: u32,
-    /// How often its claim has lapsed because no poll came in time.
-    #[serde(rename = "+23 lapses")]
-    pub(in crate::queue) lapses: u32,
-    #[serde(rename = "+23 polls")]
-    pub(in crate::queue) polls: Polls,
-}
-
-/// Whether the worker that polls for a channel comes back. See [`crate::queue::dispatch::regular_polls`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::queue) enum Polls {
-    Unknown,
-    /// In ms since the Unix epoch.
-    Once {
-        at_ms: u64,
-    },
-    Regular,
 }
 
 /// The metadata and taints of a channel.

@@ -402,9 +402,9 @@ fn idle_rounds(is_busy: bool, requests: usize) -> Vec<usize> {
     (0..idle.len()).filter(|at| idle[*at]).collect()
 }
 
-/// Runs for five minutes, in which each of `slow` workers polls once a period for an item that needs the whole limit. Returns the
-/// seconds without a light item in flight. `each_second` is the request of another worker.
-fn idle_seconds(slow: u64, period: u64, mut each_second: impl FnMut(&mut Bench, u64)) -> usize {
+/// Runs for five minutes, in which each of `slow` workers `polls` so often a period, a second apart, for an item that needs the
+/// whole limit. Returns the seconds without a light item in flight. `each_second` is the request of another worker.
+fn idle_seconds((slow, period, polls): (u64, u64, u64), mut each_second: impl FnMut(&mut Bench, u64)) -> usize {
     let mut bench = limited_to(3);
     add_share(&mut bench, "own=true");
     add_light(&mut bench, 400);
@@ -416,7 +416,7 @@ fn idle_seconds(slow: u64, period: u64, mut each_second: impl FnMut(&mut Bench, 
     }
     let is_idle = |second: &u64| {
         workers.bench.logged.pass(1000);
-        for number in (0..slow).filter(|number| number * period / slow == second % period) {
+        for number in (0..slow).filter(|number| (second + period - number * period / slow) % period < polls) {
             workers.bench.take(poll(&format!("slow{number}"))).iter().for_each(|it| _ = workers.bench.ack(it));
         }
         each_second(&mut workers.bench, *second);
@@ -435,12 +435,14 @@ fn idle_seconds(slow: u64, period: u64, mut each_second: impl FnMut(&mut Bench, 
 
 #[test]
 fn failure_177_many_workers_that_come_too_rarely_keep_a_limit_idle_only_once() {
-    for (slow, period) in [(20, 30), (12, 100), (60, 60)] {
-        let idle = idle_seconds(slow, period, |_, _| {});
-        assert!(idle <= 21, "{slow} workers, every {period} s: {idle}");
+    for pollers in [(20, 30, 1), (12, 100, 1), (60, 60, 1), (20, 30, 2), (20, 30, 3), (12, 100, 5), (20, 60, 8)] {
+        let idle = idle_seconds(pollers, |_, _| {});
+        assert!(idle <= 21, "{pollers:?}: {idle}");
     }
+    let idle = idle_seconds((20, 120, 30), |_, _| {});
+    assert!(idle <= 75, "each of the first few has stayed for longer than was asked: {idle}");
     bugs::switch(Some(Bug::SlowPollsReserveAgain));
-    let idle = idle_seconds(12, 100, |_, _| {});
+    let idle = idle_seconds((12, 100, 1), |_, _| {});
     bugs::switch(None);
     assert!(idle > 60, "{idle}");
 }
@@ -448,14 +450,17 @@ fn failure_177_many_workers_that_come_too_rarely_keep_a_limit_idle_only_once() {
 #[test]
 fn a_worker_that_comes_back_in_time_reserves_beside_slow_ones() {
     let newest_first = Order::By("order by n desc".parse::<Query>().expect("a query").order_by);
-    for (keys, weight, order, every, within) in [
+    let cases = [
         ("own=true", 1, Order::Priority, 10, 30),
         ("own=false", 3, Order::Priority, 10, 30),
         ("own=false", 1, Order::Priority, 10, 130),
         ("own=false", 1, newest_first, 1, 30),
-    ] {
+    ];
+    for ((keys, weight, order, every, within), polls) in
+        cases.into_iter().flat_map(|case| [1, 3].map(|polls| (case.clone(), polls)))
+    {
         let mut started = None;
-        idle_seconds(20, 30, |bench, second| {
+        idle_seconds((20, 30, polls), |bench, second| {
             if started.is_some() || second < 60 || second % every > 0 {
                 return;
             }
@@ -468,7 +473,10 @@ fn a_worker_that_comes_back_in_time_reserves_beside_slow_ones() {
                 started = Some(second - 60);
             }
         });
-        assert!(started.is_some_and(|after| after <= within), "{keys}, weight {weight}, {order:?}: {started:?}");
+        assert!(
+            started.is_some_and(|after| after <= within + 30 * (polls - 1)),
+            "{keys}, weight {weight}, {order:?}, {polls}: {started:?}"
+        );
     }
 }
 
