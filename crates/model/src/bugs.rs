@@ -278,6 +278,12 @@ pub enum Bug {
     SlowPollsReserveAgain,
     /// Queue: an item whose worker was disconnected goes behind all waiting increments.
     ItemLosesPosition,
+    /// Limiter: usage that checks report afterwards causes no reservation for a heavy item.
+    ReportedUsageOvertakes,
+    /// Partitions: a new lender serves the partitions in the order of their numbers.
+    NewLenderHasNoTurns,
+    /// Queue: a channel moves between two busy limits until it reserves them, although a third one blocks it.
+    ThirdLimitOverlooked,
 }
 
 impl Bug {

@@ -156,6 +156,9 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::OwnerWaitsForOneLimit
         | Bug::SlowPollsReserveAgain
         | Bug::ItemLosesPosition
+        | Bug::ThirdLimitOverlooked
+        | Bug::ReportedUsageOvertakes
+        | Bug::NewLenderHasNoTurns
         | Bug::LearnerPromotedEarly => &[],
     }
 }

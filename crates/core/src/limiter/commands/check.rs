@@ -12,7 +12,7 @@ use willow_model::{
 
 use super::increment::{check_concrete, out_of_bounds};
 use crate::{
-    Reply,
+    Feature, Reply,
     context::Context,
     limiter::{
         Limiter, RuleMode,
@@ -161,6 +161,7 @@ impl Limiter {
         } else {
             self.request_loans(&decision, cx);
         }
+        self.note_reported(&decision.buckets, cx);
         Ok(Outcome::Checked(checked).into())
     }
 
@@ -291,6 +292,16 @@ impl Limiter {
         let shared =
             buckets.iter().filter(|bucket| self.rule_set.has_shares(self.rule_set.rule_of(bucket.applied.limit)));
         self.serve_due(shared.filter_map(|bucket| bucket.applied.bucket).collect(), cx);
+    }
+
+    /// Usage that is reported afterwards has passed waiting work as a check for 1 would. That check itself counts nothing, and is only a read.
+    fn note_reported(&mut self, buckets: &[CheckedBucket], cx: &mut Context) {
+        let reported = buckets.iter().filter(|bucket| bucket.used > 0 && bucket.amount == 0);
+        let limits: Vec<_> = reported.map(|bucket| AppliedLimit { requested: 1, ..bucket.applied }).collect();
+        if !limits.is_empty() && cx.has(Feature::BestItemFirst) && !bugs::is_on(Bug::ReportedUsageOvertakes) {
+            self.note_overtaken_watches(&limits, cx);
+            self.note_overtaking(&limits, NEWCOMER, cx);
+        }
     }
 
     fn request_loans(&mut self, decision: &Decision, cx: &mut Context) {

@@ -6,11 +6,12 @@ use willow_core::{
     queue::{Delivery, Dequeue, Order},
 };
 
-use super::contention::orders;
+use super::contention::{Workers, orders};
 use crate::support::{
     check_replay_and_restore, kv,
     queue::{Bench, config, data, dequeue, item, with},
 };
+use willow_model::bugs::{self, Bug};
 
 /// No reservation outlasts its worker by more.
 const GRACE_MS: u64 = 21_000;
@@ -158,4 +159,49 @@ fn a_waiter_whose_quota_is_spent_keeps_no_capacity_under_a_faster_limit() {
         starts.count()
     };
     assert_eq!([LogVersion::NEWEST, LogVersion(22)].map(starts), [150, 100]);
+}
+
+/// The starts under two busy limits in the last hundred of 600 rounds, beside items that also need a third limit, which is always full.
+fn late_starts_beside_blocked(names: [&str; 3], wait_ms: u64) -> usize {
+    let mut bench = Bench::new(config());
+    for name in names {
+        bench.rule(name, &format!("{name}=*"), if name == "c" { 1 } else { 4 });
+    }
+    for tenant in 0..4 {
+        bench.apply(increment(&format!("c={tenant}"), 1, 0)).expect("it has capacity");
+    }
+    let asks = |kind, wait_ms| request(&format!("kind = \"{kind}\""), &Order::Priority, wait_ms);
+    bench.try_enqueue(["a", "b"].iter().flat_map(|key| vec![item(&format!("{key}=1 kind={key}"), key); 5]).collect());
+    let waiting = ["a", "b", "blocked"].map(|kind| asks(kind, 3_600_000));
+    let mut workers = Workers::new(bench, waiting.into_iter().take(if wait_ms > 0 { 3 } else { 2 }));
+    workers
+        .bench
+        .try_enqueue((0..4).map(|tenant| item(&format!("a=1 b=1 c={tenant} kind=blocked"), "blocked")).collect());
+    for round in 0..600 {
+        if round == 500 {
+            workers.starts.clear();
+        }
+        if !workers.running.is_empty() {
+            let done = workers.running.remove(0);
+            workers.bench.enqueue(item(&format!("{0}=1 kind={0}", data(&done)), data(&done)));
+            workers.bench.ack(&done);
+        }
+        if wait_ms == 0 {
+            workers.poll(&asks("blocked", 0));
+        }
+        workers.bench.logged.pass(20);
+        workers.receive();
+    }
+    workers.starts.len()
+}
+
+#[test]
+fn failure_181_items_that_a_third_limit_blocks_reserve_neither_of_two_busy_ones() {
+    let orders = [["a", "b", "c"], ["a", "c", "b"], ["c", "a", "b"]];
+    let starts = || orders.map(|names| [3_600_000, 0].map(|wait_ms| late_starts_beside_blocked(names, wait_ms)));
+    assert_eq!(starts(), [[100; 2]; 3]);
+    bugs::switch(Some(Bug::ThirdLimitOverlooked));
+    let starts = starts();
+    bugs::switch(None);
+    assert!(starts.as_flattened().contains(&0), "{starts:?}");
 }

@@ -1,7 +1,8 @@
-//! Urgent items of its own channel do not use up the reservation of a heavy item.
+//! Urgent items of its own channel do not use up the reservation of a heavy item, and checks that declare no cost do not avoid it.
 
 use willow_core::{
-    limiter::{CreateRule, Limit, RuleMode},
+    Outcome,
+    limiter::{self, Check, CheckEntry, CreateRule, Limit, RuleMode, WindowBound},
     queue::{NewItem, Order},
 };
 use willow_model::bugs::{self, Bug};
@@ -11,7 +12,7 @@ use super::{
     polls::request,
 };
 use crate::support::{
-    check_replay_and_restore, pattern,
+    check_replay_and_restore, kv, pattern,
     queue::{Bench, config, data, item, with},
 };
 
@@ -20,13 +21,12 @@ fn costing(kind: &str, name: &str, cpus: u64) -> NewItem {
     NewItem { costs, ..item(&format!("pool=db kind={kind} tenant={kind}"), name) }
 }
 
-/// The starts of heavy and of urgent items, while light ones keep a limit of 3 full, and an urgent one comes for each of them that ends.
-fn starts(urgent_cpus: u64, order: &Order) -> [usize; 2] {
+fn with_cpus(limit: Limit) -> Bench {
     let mut bench = Bench::new(config());
     bench.logged.call(CreateRule {
         name: "cpus".into(),
         key_values: pattern("pool=db"),
-        limit: Limit::At(3),
+        limit,
         mode: RuleMode::Enforce,
         zone: None,
         beside: false,
@@ -36,6 +36,12 @@ fn starts(urgent_cpus: u64, order: &Order) -> [usize; 2] {
         spans_queues: false,
         flow: Default::default(),
     });
+    bench
+}
+
+/// The starts of heavy and of urgent items, while light ones keep a limit of 3 full, and an urgent one comes for each of them that ends.
+fn starts(urgent_cpus: u64, order: &Order) -> [usize; 2] {
+    let mut bench = with_cpus(Limit::At(3));
     bench.try_enqueue(vec![costing("light", "light", 1); 3]);
     let mut workers = Workers::new(bench, ["light", "heavy"].map(|kind| request(kind, order, 3_600_000)));
     workers.bench.try_enqueue(vec![costing("heavy", "heavy", 3); 2]);
@@ -68,4 +74,49 @@ fn failure_175_a_heavy_item_keeps_its_reservation_if_an_urgent_one_joins_its_cha
     let heavy = [0, 1].map(|cpus| starts(cpus, &Order::Priority)[0]);
     bugs::switch(None);
     assert_eq!(heavy, [0, 0]);
+}
+
+/// The checks that pass before an item of half the limit starts, at most 200. Each declares no cost, and reports it afterwards.
+fn checks_before_item(wait_ms: u64) -> usize {
+    let passes = |bench: &mut Bench, cpus, is_used| {
+        let entry = CheckEntry {
+            key_values: kv("pool=db"),
+            amount: 0,
+            costs: std::iter::once(("cpus", cpus)).collect(),
+            is_used,
+        };
+        let check = Check { entries: vec![entry], bound: WindowBound { max_bytes: u64::MAX, fails_open: false } };
+        let Ok(Outcome::Limit(limiter::Outcome::Checked(checked))) = bench.apply(check) else { panic!("no answer") };
+        checked.is_allowed()
+    };
+    let mut bench = with_cpus(Limit::new(Some(100), Some(2000)));
+    for _ in 0..10 {
+        passes(&mut bench, 10, true);
+        bench.logged.pass(190);
+    }
+    bench.enqueue(costing("heavy", "heavy", 50));
+    let asks = request("heavy", &Order::Priority, wait_ms);
+    let (mut workers, mut passed) = (Workers::new(bench, (wait_ms > 0).then(|| asks.clone())), 0);
+    while workers.starts.is_empty() && passed < 200 {
+        workers.bench.logged.pass(100);
+        if passes(&mut workers.bench, 0, false) {
+            passes(&mut workers.bench, 10, true);
+            passed += 1;
+        }
+        if wait_ms == 0 {
+            workers.poll(&asks);
+        }
+        workers.receive();
+    }
+    passed
+}
+
+#[test]
+fn failure_179_checks_that_report_their_cost_afterwards_do_not_starve_a_heavy_item() {
+    let passed = [3_600_000, 0].map(checks_before_item);
+    assert!(passed.iter().all(|passed| *passed <= 3), "{passed:?}");
+    bugs::switch(Some(Bug::ReportedUsageOvertakes));
+    let passed = [3_600_000, 0].map(checks_before_item);
+    bugs::switch(None);
+    assert_eq!(passed, [200, 200]);
 }

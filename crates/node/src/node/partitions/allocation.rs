@@ -8,9 +8,12 @@
 //! Two reservations outlast a recall: what a partition keeps for a poll, and what a starving waiter needs while it waits for another
 //! bucket. Starving waiters go first, in the same order in all buckets, so the oldest gets all its loans.
 
-use std::ops::{
-    ControlFlow::{self, Break, Continue},
-    RangeBounds,
+use std::{
+    cmp::Reverse,
+    ops::{
+        ControlFlow::{self, Break, Continue},
+        RangeBounds,
+    },
 };
 
 use willow_core::limiter::{BucketUsage, LoanTerms, OnlyFor};
@@ -64,7 +67,9 @@ pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
         requests.extend(starving.map(|it| (Turn::Starving(it.since_ms), at, usage.kept.saturating_add(it.amount))));
     }
     requests.retain(|(.., need)| *need <= round.obtainable);
-    requests.sort_unstable();
+    // Turns are equal mostly after a failover. A large need may have kept capacity idle, which would then be in vain.
+    let size = |need| Reverse(if bugs::is_on(Bug::NewLenderHasNoTurns) { 0 } else { need });
+    requests.sort_unstable_by_key(|&(turn, at, need)| (turn, size(need), at, need));
     let _held_back = requests.iter().enumerate().try_for_each(|(position, &(turn, at, need))| match turn {
         Turn::Starving(_) if borrowers[at].usage.starving_elsewhere().is_some() => round.reserve(at, need),
         _ => round.serve(at, need, requests.len() - position),

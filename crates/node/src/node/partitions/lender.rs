@@ -95,6 +95,13 @@ struct Grant {
     passed_ms: u64,
 }
 
+impl Grant {
+    /// Turns are not stored. A partition that uses capacity has had one, so those that only wait go first.
+    fn of_earlier_lender(usage: &BucketUsage) -> Self {
+        Self { at_ms: u64::from(usage.used > 0 && !bugs::is_on(Bug::NewLenderHasNoTurns)), ..Self::default() }
+    }
+}
+
 /// The result of an exchange.
 #[derive(Debug)]
 struct Exchanged {
@@ -394,7 +401,7 @@ impl Account {
             }
         }
         for (bucket, usage) in buckets.into_iter().zip(std::mem::take(&mut report.usage)) {
-            let earlier = self.earlier_grants.remove(&bucket).unwrap_or_default();
+            let earlier = self.earlier_grants.remove(&bucket).unwrap_or_else(|| Grant::of_earlier_lender(&usage));
             let (known, grant) = self.buckets.entry(bucket).or_insert((usage, earlier));
             grant.is_unused &= usage.used <= known.used && usage.used < usage.loan;
             *known = usage;

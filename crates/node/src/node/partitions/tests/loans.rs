@@ -157,6 +157,42 @@ fn items_under_no_global_limit_go_to_the_worker_that_waits_longest() {
 }
 
 #[test]
+fn failure_180_a_heavy_item_keeps_its_turn_in_a_failover() {
+    catches(&[Bug::NewLenderHasNoTurns], || async {
+        let mut is_first = true;
+        for (heavy, light) in [(0, 1), (1, 0)] {
+            let (mut cluster, shop) = partitioned(3, 1).await;
+            shop.change(isolate(0)).await;
+            shop.run(global(Limit::At(4))).await;
+            let take = async |tenant: u32| {
+                let request = only(&format!(r#"tenant = "t{tenant}""#), 30_000);
+                deliveries(shop.run(Dequeue { max_items: 1, lease_ms: Some(600_000), ..request }).await)
+            };
+            shop.run(enqueue([(light, 1)])).await;
+            let running = take(light).await;
+            let mut item = enqueue([(heavy, 1)]);
+            item.items[0].options.weight = Some(4);
+            shop.run(item).await;
+            let later = async {
+                sleep_ms(2_000).await;
+                shop.run(enqueue([(light, 2)])).await;
+                take(light).await
+            };
+            let failover = async {
+                sleep_ms(4_000).await;
+                let leader = cluster.leader(GroupId::DATA).unwrap();
+                shop.crash(&mut cluster, leader).await;
+                sleep_ms(8_000).await;
+                shop.run(ack(&running[0])).await;
+            };
+            let ((heavy, light), ()) = join(join(take(heavy), later), failover).await;
+            is_first &= (heavy.len(), light.len()) == (1, 0);
+        }
+        is_first
+    });
+}
+
+#[test]
 fn only_changes_of_global_rules_void_loans() {
     catches(&[], || async {
         let (_cluster, shop) = with_heavy_item().await;
