@@ -12,6 +12,7 @@ pub(super) mod contention;
 pub(super) mod crash_suspects;
 pub(super) mod denials;
 pub(super) mod denied_polls;
+mod ended_waits;
 pub(super) mod expired_turns;
 pub(super) mod fair_cache;
 pub(super) mod fair_keys;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::regular_polls::note_end_of_wait;
+use super::ended_waits::note_end_of_wait;
 use crate::{
     Context, Reply, WaiterId,
     context::{jobs::Job, timer::Timer},

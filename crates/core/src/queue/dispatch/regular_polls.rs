@@ -20,17 +20,12 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
-use super::{
-    blocked_lists::awaited_by,
-    picker::{Picker, wants},
-    polls::{has_waiting_worker, is_ignored},
-};
+use super::blocked_lists::awaited_by;
 use crate::{
-    Context,
     limiter::Limiter,
     queue::{
         Queues,
-        state::rows::{Channel, Consumer, LimitHistory, Polls, QueueRow},
+        state::rows::{Channel, LimitHistory, Polls, QueueRow},
     },
     table::Slot,
 };
@@ -38,18 +33,14 @@ use crate::{
 /// Requests that follow each other more closely may be the threads of one run, and do not show that it comes back.
 const GAP_MIN_MS: u64 = 500;
 /// The ten seconds that workers are told, and time for delays.
-const GAP_MAX_MS: u64 = 15_000;
-/// A shorter wait fits into that time for delays.
-const WAIT_MIN_MS: u64 = 3000;
-/// A wait that ends so close to its deadline has timed out, perhaps in another partition.
-const DEADLINE_SLACK_MS: u64 = 1000;
+pub(super) const GAP_MAX_MS: u64 = 15_000;
 /// How long polls must last after one regular worker has stayed away, and the most such workers that double it.
 const PROOF_MS: u64 = 10_000;
 const MISSED_MAX: usize = 4;
 /// How long it counts that a worker has stayed away.
 const OVERDUE_MS: u64 = 600_000;
 /// The most channels of a queue that a request is compared with. For the others, it counts if it tries them.
-const COMPARED_MAX: usize = 256;
+pub(super) const COMPARED_MAX: usize = 256;
 
 /// The channels whose workers have yet to show that they come back, or have stayed away. Derived.
 #[derive(Debug, Default)]
@@ -85,7 +76,11 @@ impl PolledChannels {
         self.last_polled(queue, in_time(now_ms))
     }
 
-    fn last_polled(&self, queue: Slot<QueueRow>, times: RangeInclusive<u64>) -> impl Iterator<Item = Slot<Channel>> {
+    pub(super) fn last_polled(
+        &self,
+        queue: Slot<QueueRow>,
+        times: RangeInclusive<u64>,
+    ) -> impl Iterator<Item = Slot<Channel>> {
         let channels = self.by_queue.range((queue, *times.start(), Slot::MIN)..=(queue, *times.end(), Slot::MAX));
         channels.take(COMPARED_MAX).map(|(.., slot)| *slot)
     }
@@ -107,7 +102,7 @@ impl PolledChannels {
 }
 
 /// When the last poll must have come for this one to count.
-fn in_time(now_ms: u64) -> RangeInclusive<u64> {
+pub(super) fn in_time(now_ms: u64) -> RangeInclusive<u64> {
     now_ms.saturating_sub(GAP_MAX_MS)..=now_ms.saturating_sub(GAP_MIN_MS)
 }
 
@@ -202,39 +197,4 @@ pub(super) fn note_absence(history: &mut LimitHistory, was_idle: bool, now_ms: u
     let last_ms = in_time(now_ms).start().saturating_sub(1);
     history.missed_ms = if was_idle && history.polls.are_regular() { Some(now_ms) } else { history.missed_ms };
     history.polls = Polls::Since { first_ms: last_ms, last_ms };
-}
-
-/// A consumer has been removed. Its worker was not away while it waited. If it has got nothing, it probably pauses, and polls again.
-pub(super) fn note_end_of_wait(queues: &mut Queues, consumer: &Consumer, cx: &mut Context) {
-    let (queue, since_ms) = (consumer.queue, consumer.deadline_ms.saturating_sub(consumer.dequeue.wait_ms));
-    if cx.now_ms.saturating_sub(since_ms) < WAIT_MIN_MS || cx.callers.is_away(consumer.waiter) {
-        return;
-    }
-    let has_timed_out = consumer.deadline_ms <= cx.after(DEADLINE_SLACK_MS);
-    let unproven =
-        queues.waiting_claims.polled_channels().last_polled(queue, since_ms.saturating_sub(GAP_MAX_MS)..=u64::MAX);
-    let claims = queues.waiting_claims.unpolled(queue).take(if has_timed_out { COMPARED_MAX } else { 0 });
-    let regular = claims.filter(|slot| polls_for(queues.channel_row(*slot)).are_regular());
-    let channels: Vec<_> = unproven.chain(regular).collect();
-    if channels.is_empty() {
-        return;
-    }
-    let picker = Picker::new(queue, &consumer.dequeue, queues.state(queue), &mut cx.work);
-    for slot in channels {
-        if cx.work.is_spent() {
-            return;
-        }
-        cx.work.spend(picker.row_cost);
-        if !wants(&queues.channels, queues.state(queue), &picker, slot) {
-            continue;
-        }
-        if let Polls::Since { first_ms, .. } = polls_for(queues.channel_row(slot)) {
-            let last_ms = *in_time(cx.now_ms).end();
-            queues
-                .waiting_claims
-                .update(&mut queues.channels, slot, |history| history.polls = Polls::Since { first_ms, last_ms });
-        } else if !is_ignored(queues, slot) && !has_waiting_worker(queues, slot, cx) {
-            queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = true);
-        }
-    }
 }
