@@ -417,7 +417,7 @@ fn idle_seconds((slow, period, polls): (u64, u64, u64), mut each_second: impl Fn
     let is_idle = |second: &u64| {
         workers.bench.logged.pass(1000);
         for number in (0..slow).filter(|number| (second + period - number * period / slow) % period < polls) {
-            workers.bench.take(poll(&format!("slow{number}"))).iter().for_each(|it| _ = workers.bench.ack(it));
+            workers.bench.take(poll(&format!("slow{number}"))).iter().for_each(|it| workers.bench.ack(it));
         }
         each_second(&mut workers.bench, *second);
         workers.receive();
