@@ -53,6 +53,11 @@ impl Loan {
     }
 }
 
+/// Whether unknown turns are inferred from usage and needs. That would hide either of these bugs.
+pub(super) fn infers_turns() -> bool {
+    !bugs::is_on(Bug::NewLenderHasNoTurns) && !bugs::is_on(Bug::LenderForgetsTurns)
+}
+
 /// The new loan of each borrower. Recalled capacity is lent only in a later round, when a report shows that it is unused.
 pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
     let mut round = Round::new(borrowers);
@@ -68,7 +73,7 @@ pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
     }
     requests.retain(|(.., need)| *need <= round.obtainable);
     // Turns are equal mostly after a failover. A large need may have kept capacity idle, which would then be in vain.
-    let size = |need| Reverse(if bugs::is_on(Bug::NewLenderHasNoTurns) { 0 } else { need });
+    let size = |need| Reverse(if infers_turns() { need } else { 0 });
     requests.sort_unstable_by_key(|&(turn, at, need)| (turn, size(need), at, need));
     let _held_back = requests.iter().enumerate().try_for_each(|(position, &(turn, at, need))| match turn {
         Turn::Starving(_) if borrowers[at].usage.starving_elsewhere().is_some() => round.reserve(at, need),

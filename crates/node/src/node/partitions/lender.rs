@@ -20,7 +20,7 @@ use willow_model::{
 };
 
 use super::{
-    allocation::{Borrower, Loan, allocate},
+    allocation::{Borrower, Loan, allocate, infers_turns},
     exchange::{Agreement, Order},
     router::{Result, Router, all, unexpected, whole},
 };
@@ -98,7 +98,7 @@ struct Grant {
 impl Grant {
     /// Turns are not stored. A partition that uses capacity has had one, so those that only wait go first.
     fn of_earlier_lender(usage: &BucketUsage) -> Self {
-        Self { at_ms: u64::from(usage.used > 0 && !bugs::is_on(Bug::NewLenderHasNoTurns)), ..Self::default() }
+        Self { at_ms: u64::from(usage.used > 0 && infers_turns()), ..Self::default() }
     }
 }
 
