@@ -247,8 +247,8 @@ pub const GIVE_BACK_MS: u64 = 30_000;
 /// with `any`. A counter matches at most one rule of each set, so this limits the work of an increment: about 0.2 µs
 /// per set.
 pub const SHAPES: usize = in_tests(30, 256);
-/// Younger requests that may overtake a waiter in a wait queue while another limit blocks it. After that, capacity is kept free
-/// for the waiter.
+/// Younger requests that may overtake the owner of a share in its other wait queues while it waits for borrowers. After that, capacity is
+/// kept free for it. In an older log, this holds for every waiter.
 pub const OVERTAKING_MAX: usize = in_tests(5, 100);
 /// Unsaved rules in one explanation.
 pub const WHAT_IF_RULES: usize = 100;

@@ -272,7 +272,7 @@ pub enum Bug {
     OtherLoanNeverTried,
     /// Queue: an urgent item uses up the reservation of a heavier one in its channel.
     UrgentItemUsesReservation,
-    /// Queue: the claim of an item within its share has no position under its other limits.
+    /// Limiter: a waiter within its share reserves nothing under its other limits.
     OwnerWaitsForOneLimit,
     /// Queue: the first poll of each worker reserves, however many others have stayed away.
     SlowPollsReserveAgain,
@@ -282,8 +282,10 @@ pub enum Bug {
     ReportedUsageOvertakes,
     /// Partitions: a new lender serves the partitions in the order of their numbers.
     NewLenderHasNoTurns,
-    /// Queue: a channel moves between two busy limits until it reserves them, although a third one blocks it.
-    ThirdLimitOverlooked,
+    /// Limiter: a waiter reserves its other limits because it is overtaken there, however long its own one stays full.
+    ReservesWhileBlocked,
+    /// Queue: capacity that has added up for an item goes to others while its worker reconnects.
+    AbsentWorkerLosesTurn,
 }
 
 impl Bug {

@@ -156,7 +156,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::OwnerWaitsForOneLimit
         | Bug::SlowPollsReserveAgain
         | Bug::ItemLosesPosition
-        | Bug::ThirdLimitOverlooked
+        | Bug::ReservesWhileBlocked
+        | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns
         | Bug::LearnerPromotedEarly => &[],

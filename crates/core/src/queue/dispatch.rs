@@ -35,7 +35,7 @@ pub(super) mod pool_search;
 pub(super) mod preemption;
 pub(super) mod recount;
 pub(super) mod regular_polls;
-mod returning_workers;
+pub(super) mod returning_workers;
 pub(super) mod search_job;
 pub(super) mod serve;
 pub(super) mod sides;

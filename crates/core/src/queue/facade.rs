@@ -130,8 +130,8 @@ impl Queues {
         !self.result_waits.is_empty()
     }
 
-    pub(crate) fn worker_demand<'a>(&'a self, limiter: &'a Limiter, now_ms: u64) -> WorkerDemand<'a> {
-        demand::worker_demand(self, limiter, now_ms)
+    pub(crate) fn worker_demand<'a>(&'a self, limiter: &'a Limiter, cx: &'a Context, now_ms: u64) -> WorkerDemand<'a> {
+        demand::worker_demand(self, limiter, &cx.callers, now_ms)
     }
 
     pub(crate) fn has_backlog(&self) -> bool {

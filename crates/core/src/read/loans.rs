@@ -16,7 +16,7 @@ impl Answer for GetLoans {
     type Progress = ();
 
     fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<LoanReport> {
-        let mut demand = space.queues.worker_demand(&space.limiter, lookup.now_ms);
+        let mut demand = space.queues.worker_demand(&space.limiter, &space.cx, lookup.now_ms);
         let report = space.limiter.report_loans(self, lookup, &mut |items| demand.has_worker(items));
         let is_idle = report.short.is_empty() && report.next.is_none() && self.after.is_none();
         if is_idle && self.wait_ms > 0 && !lookup.waits_no_longer {

@@ -1,6 +1,8 @@
 //! A caller that goes away gets nothing. If it comes back in time, it gets its old place. If it cancels, its wait
 //! ends at once.
 
+mod returning_workers;
+
 use willow_core::{
     CallId, Command, LogVersion, Operation as _, Outcome, Refusal, Reply, WaiterId,
     command::{CallerGone, CancelRequest},
@@ -350,57 +352,6 @@ fn a_new_leader_begins_before_time_goes_on() {
     assert_eq!(served(&mut logged), []);
     acquired(&logged.apply(lock(0)));
     check_replay_and_restore(&mut logged, 3);
-}
-
-/// How many of eight holds get a limit of 1 before the item of a worker that has waited longer, and is away for a moment.
-fn holds_before_item(is_failover: bool, holds_come_first: bool) -> usize {
-    const HOLDS: [&str; 8] = ["0", "1", "2", "3", "4", "5", "6", "7"];
-    let hold = || {
-        let (owner, within, costs) = Default::default();
-        Command::from(Increment {
-            key_values: kv("a=1"),
-            amount: 1,
-            hold_ttl_ms: Some(500),
-            wait_ms: WAIT_MS,
-            owner,
-            within,
-            costs,
-        })
-    };
-    let send_holds = |logged: &mut Logged| HOLDS.map(|name| waits(&call(logged, name, hold()).1));
-    let mut bench = Bench::new(config());
-    bench.rule("one", "a=1", 1);
-    bench.logged.apply(hold()).expect("it has capacity");
-    bench.enqueue(item("a=1", "first"));
-    let logged = &mut bench.logged;
-    let (first, reply) = call(logged, "worker", take(WAIT_MS));
-    if holds_come_first {
-        send_holds(logged);
-    }
-    if is_failover {
-        logged.new_leader()
-    } else {
-        gone(logged, first)
-    }
-    let holds = send_holds(logged);
-    logged.pass(501);
-    waits(&call(logged, "worker", take(WAIT_MS)).1);
-    (0..10).for_each(|_| logged.pass(501));
-    let served: Vec<_> = logged.take_resolved().into_iter().map(|(waiter, _)| waiter).collect();
-    if !bugs::is_on(Bug::ItemLosesPosition) {
-        check_replay_and_restore(logged, 5);
-    }
-    served.iter().take_while(|waiter| **waiter != waits(&reply)).filter(|waiter| holds.contains(waiter)).count()
-}
-
-#[test]
-fn failure_178_an_item_regains_its_position_among_holds_when_its_worker_is_back() {
-    let cases = [(true, true), (true, false), (false, true), (false, false)];
-    assert_eq!(cases.map(|(is_failover, holds_come_first)| holds_before_item(is_failover, holds_come_first)), [1; 4]);
-    bugs::switch(Some(Bug::ItemLosesPosition));
-    let before = holds_before_item(true, true);
-    bugs::switch(None);
-    assert_eq!(before, 8);
 }
 
 /// However many callers wait, each step of the change is short. An entry that comes too early still finds it complete.

@@ -179,28 +179,12 @@ impl Limiter {
     /// Puts a claim into the wait queues of all its limits, at the position of a new id. No call waits for it, and it has no deadline. It may be ready at
     /// once: see [`Limiter::take_ready_claims`].
     pub(crate) fn wait_to_claim(&mut self, id: WaiterId, key_values: &KeyValues, demand: &Demand, cx: &mut Context) {
-        self.add_claim(Waiter::new(id, key_values.clone(), demand.clone(), WaiterKind::Claim), cx);
-    }
-
-    /// The same only for the limit that blocks it. That may stay full for long, and the others must not be idle meanwhile.
-    pub(crate) fn wait_for_one_limit(
-        &mut self,
-        id: WaiterId,
-        key_values: &KeyValues,
-        demand: &Demand,
-        cx: &mut Context,
-    ) {
-        let waiter = Waiter::new(id, key_values.clone(), demand.clone(), WaiterKind::Claim);
-        self.add_claim(Waiter { has_one_position: true, ..waiter }, cx);
-    }
-
-    fn add_claim(&mut self, waiter: Waiter, cx: &mut Context) {
-        let (id, slot) = (waiter.id, self.waiters.insert(waiter));
+        let slot = self.waiters.insert(Waiter::new(id, key_values.clone(), demand.clone(), WaiterKind::Claim));
         self.waiters_by_age.insert(id, slot);
         self.join_lines(slot, cx);
     }
 
-    /// Gives a waiting claim to another item. It keeps its position, and what it has gained by being overtaken.
+    /// Gives a waiting claim to another item. It keeps its position, and what it has gained by waiting.
     pub(crate) fn move_claim(&mut self, claim: WaiterId, key_values: &KeyValues, demand: &Demand, cx: &mut Context) {
         let Some(slot) = self.leave_lines_to_claim(claim) else { return };
         self.rejoin_lines(slot, key_values, demand, cx);
@@ -235,8 +219,14 @@ impl Limiter {
         let Some((blocked_by, also_needs)) = limits.split_first().filter(|_| is_ready) else { return false };
         self.leave_lines_to_claim(claim);
         if let Some(waiter) = self.waiters.get_mut(slot) {
-            let (blocked_by, also_needs) = (*blocked_by, also_needs.into());
-            waiter.lines = Some(WaiterLines { blocked_by, can_ever_fit: true, also_needs, share: None, is_kept: true });
+            waiter.lines = Some(WaiterLines {
+                blocked_by: *blocked_by,
+                can_ever_fit: true,
+                also_needs: also_needs.into(),
+                share: None,
+                is_kept: true,
+                yields_under: Box::default(),
+            });
         }
         self.link_kept_claim(slot);
         self.serve_due(Vec::new(), cx);
@@ -255,7 +245,7 @@ impl Limiter {
 
     pub(in crate::limiter) fn link_kept_claim(&mut self, slot: Slot<Waiter>) {
         let Waiter { id, key_values, lines, .. } = self.waiter(slot).clone();
-        for limit in lines.into_iter().flat_map(|lines| std::iter::once(lines.blocked_by).chain(lines.also_needs)) {
+        for limit in lines.iter().flat_map(WaiterLines::limits) {
             let (bucket, amount) = (self.bucket_of_limit(limit, &key_values), self.wanted(slot, limit));
             self.line(bucket).kept.insert(id, amount);
         }
@@ -268,10 +258,11 @@ impl Limiter {
             return;
         }
         // Until the queue answers, no younger request takes the capacity in any of its wait queues.
-        for limit in lines.into_iter().flat_map(|lines| lines.also_needs) {
+        for limit in lines.iter().flat_map(|lines| lines.limits().skip(1)) {
             let bucket = self.bucket_of_limit(limit, &key_values);
             let line = self.line(bucket);
             line.blocked_elsewhere.remove(&id);
+            line.yielding.remove(&id);
             line.blocked_here.insert(id, slot);
         }
         self.ready_claims.push(id);

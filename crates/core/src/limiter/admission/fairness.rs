@@ -1,6 +1,6 @@
 //! Who may overtake whom in a wait queue, and the capacity that is kept for those who were overtaken too often.
 //!
-//! The rules are explained in [`super::wait`].
+//! The rules are explained in [`super::wait`] and [`super::starving`].
 
 use crate::{
     Context, WaiterId,

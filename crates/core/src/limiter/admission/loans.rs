@@ -130,6 +130,9 @@ pub struct LoanTerms {
     /// Whether other partitions have passed the items that wait here, because no worker waits for them, or should do so: see
     /// [`crate::limiter::BucketUsage::lacks_other_loan`].
     pub is_passed: bool,
+    /// Whether capacity adds up for a large need here. The partition stores this, so that a new lender continues with it.
+    #[serde(rename = "+23 has_turn")]
+    pub has_turn: bool,
 }
 
 /// A restriction of a loan.
@@ -327,6 +330,8 @@ impl Limiter {
             }
             if amount > 0 {
                 self.loan_requests.slot(&bucket).and_then(|served| self.loan_requests.remove(served));
+            }
+            if amount > 0 || terms.has_turn {
                 self.loans.insert(Loan { bucket, amount, generation, terms: LoanTerms { is_passed: false, ..terms } });
             }
         }
@@ -346,7 +351,7 @@ impl Limiter {
         Some((id, self.loan(&row.bucket))).filter(|(_, amount)| *amount > 0)
     }
 
-    /// Whether this is a partition that has borrowed anything.
+    /// Whether this is a partition that has borrowed anything, or is about to.
     pub(crate) fn has_loans(&self) -> bool {
         !self.loans.is_empty()
     }

@@ -1,13 +1,16 @@
-//! Waiters that get the capacity of one limit, and lose it again and again while they wait for another.
+//! When a waiter keeps the capacity of its other limits, while it waits for one.
 //!
-//! The reservations of [`super::wait`] prevent that, with two exceptions:
+//! Nobody knows how long the work in its way will run, and what is kept is idle for that long. So it yields until it has *come back* to the
+//! limit that blocks it: that limit has had capacity for it, which it has lost while it waited for another. Nothing changes while it stands still.
 //!
-//! | What it loses | To whom | Then |
-//! |---|---|---|
-//! | a loan | other partitions | It *starves*, and the lender keeps its loans. |
-//! | the capacity of a window | increments, which pass claims, or other partitions | It *insists* on that window: it keeps its other positions while it waits there. |
+//! | The waiter | Keeps the others |
+//! |---|---|
+//! | any | after two unused turns there, if it is the first in the wait queue |
+//! | has lost a loan to other partitions, and *starves*: the lender keeps its loans | after one |
+//! | has lost the capacity of a window three times, and *insists* on it | after one, and there also the faster ones |
+//! | waits for borrowers, who are preempted only while its other limits have capacity | after [`limits::OVERTAKING_MAX`] have overtaken it |
 //!
-//! In both cases, it reserves at once wherever it has a position.
+//! Before [`Feature::BestItemFirst`], the last line holds for all.
 
 use willow_model::bugs::{self, Bug};
 
@@ -17,8 +20,8 @@ use crate::{
         Demand, Limiter,
         state::{
             bucket::Bucket,
-            rows::{LimitRef, LineRow, Waiter, WaiterKind},
-            target::Target,
+            rows::{LimitRef, LimitWait, LineRow, Waiter, WaiterKind},
+            target::{AppliedLimit, Target},
         },
     },
     limits,
@@ -28,9 +31,21 @@ use crate::{
 /// To insist can keep other limits idle for as long as the window, so it must have had the capacity this often.
 const WINDOW_TURNS: usize = 3;
 
+/// With one, most requests of a busy tenant would keep a shared limit idle for the length of a job.
+const TURNS_TO_KEEP: u8 = 2;
+
+/// What a waiter has under a limit while another one blocks it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Position {
+    Yields,
+    /// It reserves after it has been overtaken often enough.
+    Counts,
+    Reserves,
+}
+
 impl Waiter {
     /// Also if it insists on a window.
-    pub(super) fn starves(&self) -> bool {
+    fn starves(&self) -> bool {
         self.starves_since_ms.is_some() || self.unused_windows_ms.iter().any(|ms| self.insists_on(*ms))
     }
 
@@ -40,6 +55,51 @@ impl Waiter {
 }
 
 impl Limiter {
+    /// A waiter that is in no wait queue is about to wait for this limit.
+    pub(super) fn note_wait(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit) {
+        let has_moved = self.waiter(slot).waits.last().is_none_or(|last| last.limit != blocked_by.limit);
+        if self.has_plain_wait_queues || target.limits.len() < 2 || !has_moved {
+            return;
+        }
+        let (limit, came_first) = (blocked_by.limit, !self.is_behind(target, blocked_by, self.waiter(slot).id));
+        let Some(Waiter { waits, .. }) = self.waiters.get_mut(slot) else { return };
+        let unused_turns = waits.iter().find(|wait| wait.limit == limit).map_or(0, |wait| wait.unused_turns);
+        waits.retain(|wait| wait.limit != limit && target.limits.iter().any(|it| it.limit == wait.limit));
+        waits.push(LimitWait { limit, unused_turns, came_first });
+    }
+
+    /// Its positions under all other limits that can deny it.
+    pub(super) fn positions_beside(
+        &self,
+        slot: Slot<Waiter>,
+        target: &Target,
+        blocked_by: AppliedLimit,
+    ) -> Vec<(AppliedLimit, Position)> {
+        let waiter = self.waiter(slot);
+        let needed = TURNS_TO_KEEP - u8::from(waiter.starves());
+        let has_come_back =
+            waiter.waits.last().is_some_and(|it| it.limit == blocked_by.limit && it.unused_turns >= needed)
+                && !self.is_behind(target, blocked_by, waiter.id);
+        let reclaims = self.can_reclaim(target, blocked_by);
+        let counts = self.has_plain_wait_queues
+            || reclaims && !bugs::is_on(Bug::OwnerWaitsForOneLimit)
+            || bugs::is_on(Bug::ReservesWhileBlocked);
+        // What borrowers have given back must not be lent again while its owner gets a loan, or reclaims another share.
+        let is_brief = reclaims || self.is_global(blocked_by.limit);
+        let position = |other: AppliedLimit| {
+            if self.is_slower(blocked_by.limit, other.limit) && !self.insists_on(waiter.id, blocked_by.limit) {
+                Position::Yields
+            } else if has_come_back || is_brief && self.can_reclaim(target, other) {
+                Position::Reserves
+            } else if counts {
+                Position::Counts
+            } else {
+                Position::Yields
+            }
+        };
+        self.enforced(target).filter(|it| it.limit != blocked_by.limit).map(|it| (it, position(it))).collect()
+    }
+
     /// A bucket has capacity for a waiter, but another one blocks it.
     pub(super) fn note_unused_turn(
         &mut self,
@@ -47,10 +107,14 @@ impl Limiter {
         bucket: Slot<Bucket>,
         cx: &Context,
     ) {
+        let limit = self.buckets.get(bucket).limit;
+        let present = self.waiters.get_mut(slot).and_then(|waiter| waiter.waits.last_mut());
+        if let Some(wait) = present.filter(|wait| wait.limit == limit) {
+            wait.unused_turns = wait.unused_turns.saturating_add(wait.came_first.into());
+        }
         if !cx.has(Feature::BestItemFirst) || bugs::is_on(Bug::LoansNeverMeet) {
             return;
         }
-        let limit = self.buckets.get(bucket).limit;
         let (is_global, window_ms) = (self.is_global(limit), self.rule_set.terms(limit).limit.per_ms());
         let loans_needed = self.enforced(target).filter(|applied| self.is_global(applied.limit)).count();
         let Some(waiter) = self.waiters.get_mut(slot) else { return };

@@ -1,26 +1,25 @@
 //! Waiting for capacity: who waits in which wait queue, and who may go first.
 //!
 //! A request may need capacity in several buckets. It stands in the wait queue of each. One bucket blocks it: the first that has
-//! no capacity for it. No younger request gets capacity there, not even for a smaller amount. In its other wait queues, 100 younger
-//! requests may overtake it. After that, the capacity that it needs is kept free.
+//! no capacity for it. No younger request gets capacity there, not even for a smaller amount. In its other wait queues, it *yields*: the
+//! bucket that blocks it may stay full for hours. Only when it has [come back](super::starving) to that bucket is capacity kept in the others.
 //!
 //! ```text
 //!  W needs both a and b        a: full                       b: has capacity
-//!  W ────────────────────────► blocked_here: W               blocked_elsewhere: W
-//!                              no younger one is admitted    100 younger ones overtake W, then capacity for W is kept
+//!  W ────────────────────────► blocked_here: W               yielding: W             younger ones overtake W
+//!  W, for the third time ────► blocked_here: W               blocked_elsewhere: W    capacity for W is kept
 //!
 //!  a gains capacity ──► its wait queue is served from the head:
 //!      nothing blocks the waiter ──► it is granted; next
 //!      b blocks it               ──► now it is blocked in b, and may be overtaken in a; next
 //!      a still has no capacity   ──► stop
 //! ```
-//! **Every waiter is eventually served.** A waiter holds nothing. Take the oldest one. No request overtakes it where it is
-//! blocked, and at most 100 do in each other wait queue. After that, what is given back stays free until there is capacity for
-//! it. So at some time there is capacity for it in every wait queue, and another waiter is the oldest.
+//! **Every waiter is eventually served.** A waiter holds nothing. Take the oldest one. No request overtakes it where it is blocked, so it keeps
+//! moving between its limits, and after a few rounds, what is given back in any of them stays free until there is capacity for it. So at some time
+//! there is capacity for it in every wait queue, and another waiter is the oldest.
 //!
 //! **No capacity stays idle for a slower limit**, such as a monthly quota. Of several limits that block it, a waiter waits for the one with
-//! the longest window, and meanwhile stands in no wait queue with a shorter one, or none. The proof then holds for one length after the other.
-//! Where it does not, [`super::starving`] steps in.
+//! the longest window, and meanwhile yields under those with a shorter one, or none. The proof then holds for one length after the other.
 //!
 //! A waiter that wants more than a limit allows at all would block the wait queue for ever. So it stands aside
 //! ([`Line::can_never_fit`](crate::limiter::state::bucket::Line)), and is tried again when the limit changes.
@@ -30,7 +29,7 @@
 //!
 //! Claims of the queue wait in the same wait queues ([`super::claim`]), where increments may pass them ([`Limiter::first_in_line`]).
 
-use super::{PendingIncrement, denial::DetailBudget, fairness::Requester};
+use super::{PendingIncrement, denial::DetailBudget, fairness::Requester, starving::Position};
 use crate::{
     Context, Outcome, Refusal, Reply, WaiterId,
     context::{jobs::Job, timer::Timer},
@@ -95,9 +94,8 @@ impl Limiter {
         let (id, target) = (self.waiter(slot).id, self.target_of_waiter(self.waiter(slot), cx.now_ms));
         cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
         match self.where_to_wait(&target, id) {
-            Some(blocked_by) => self.enter_lines(slot, &target, blocked_by, cx),
+            Some(blocked_by) => self.wait_for(slot, &target, blocked_by, cx),
             None if self.waiter(slot).kind == WaiterKind::Claim => {
-                self.allow_all_positions(slot);
                 // It stays in the wait queue until the queue has answered.
                 if let Some(first) = target.limits.iter().find(|applied| applied.is_in_force && applied.requested > 0) {
                     self.enter_lines(slot, &target, *first, cx);
@@ -109,13 +107,26 @@ impl Limiter {
     }
 
     /// The limit at which a request has to wait: the first that never allows so much, or else the slowest that blocks it.
+    ///
+    /// A bucket runs empty for whoever waits there, and in vain if another one stays full. So a waiter tries new limits first, and does
+    /// not return to one before its present one has had capacity.
     pub(in crate::limiter) fn where_to_wait(&self, target: &Target, age: WaiterId) -> Option<AppliedLimit> {
-        let first_blocking = self.first_to_reclaim(target, age).or_else(|| self.first_blocking(target, age))?;
+        let waits = self.waiters.by_key(&age).map_or(&[][..], |waiter| &waiter.waits);
+        let is_new = |applied: &AppliedLimit| waits.iter().all(|wait| wait.limit != applied.limit);
+        let blocking = |is_wanted: &dyn Fn(&AppliedLimit) -> bool| {
+            target.limits.iter().copied().find(|it| is_wanted(it) && !self.allows(target, *it, age))
+        };
+        let present = waits.last().and_then(|wait| blocking(&|it| it.limit == wait.limit));
+        let first_blocking = present
+            .or_else(|| self.first_to_reclaim(target, age))
+            .or_else(|| blocking(&is_new))
+            .or_else(|| blocking(&|it| !is_new(it)))?;
         let never_fits = |applied: &&AppliedLimit| {
             applied.is_in_force && !self.rule_set.terms(applied.limit).could_fit(applied.requested)
         };
         let slower = |slowest: AppliedLimit, other: &AppliedLimit| {
-            if self.is_slower(other.limit, slowest.limit) && !self.allows(target, *other, age) {
+            let may_move = present.is_none() || is_new(other);
+            if may_move && self.is_slower(other.limit, slowest.limit) && !self.allows(target, *other, age) {
                 *other
             } else {
                 slowest
@@ -155,29 +166,31 @@ impl Limiter {
         self.serve_due(Vec::new(), cx);
     }
 
+    fn wait_for(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit, cx: &mut Context) {
+        self.note_wait(slot, target, blocked_by);
+        self.enter_lines(slot, target, blocked_by, cx);
+    }
+
     fn enter_lines(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit, cx: &mut Context) {
         let id = self.waiter(slot).id;
-        let keeps_all = self.insists_on(id, blocked_by.limit);
-        // What borrowers have given back must not be lent again while its owner gets a loan, or reclaims another share.
-        let is_brief = self.is_global(blocked_by.limit) || self.can_reclaim(target, blocked_by);
         let can_ever_fit = self.rule_set.terms(blocked_by.limit).could_fit(blocked_by.requested);
         let bucket = self.bucket_or_create(blocked_by, target);
-        let (mut also_needs, mut share) = (Vec::new(), None);
+        let (mut also_needs, mut yields_under, mut share) = (Vec::new(), Vec::new(), None);
         if can_ever_fit {
+            let others = self.positions_beside(slot, target, blocked_by);
             self.block_in(bucket, slot);
             self.await_capacity(bucket, cx);
-            let others = if self.waiter(slot).has_one_position { &[][..] } else { &target.limits };
-            for applied in others.iter().filter(|applied| applied.limit != blocked_by.limit) {
-                // No request waits for a limit that denies nothing.
-                let can_deny =
-                    applied.is_in_force && applied.requested > 0 && self.rule_set.terms(applied.limit).denies();
-                if can_deny && (keeps_all || !self.is_slower(blocked_by.limit, applied.limit)) {
-                    let bucket = self.bucket_or_create(*applied, target);
-                    self.line(bucket).blocked_elsewhere.insert(id, applied.requested);
-                    also_needs.push(applied.limit);
-                    if self.waiter(slot).starves() || is_brief && self.can_reclaim(target, *applied) {
-                        self.reserve_at_once(id, bucket);
-                    }
+            for (applied, position) in others {
+                let bucket = self.bucket_or_create(applied, target);
+                if position == Position::Yields {
+                    self.line(bucket).yielding.insert(id);
+                    yields_under.push(applied.limit);
+                    continue;
+                }
+                self.line(bucket).blocked_elsewhere.insert(id, applied.requested);
+                also_needs.push(applied.limit);
+                if position == Position::Reserves {
+                    self.reserve_at_once(id, bucket);
                 }
             }
             if let Some(applied) = self.share_of(target, blocked_by.limit) {
@@ -189,16 +202,15 @@ impl Limiter {
             self.line(bucket).can_never_fit.insert(id, slot);
         }
         if let Some(waiter) = self.waiters.get_mut(slot) {
-            let also_needs = also_needs.into();
-            waiter.lines =
-                Some(WaiterLines { blocked_by: blocked_by.limit, can_ever_fit, also_needs, share, is_kept: false });
+            waiter.lines = Some(WaiterLines {
+                blocked_by: blocked_by.limit,
+                can_ever_fit,
+                also_needs: also_needs.into(),
+                share,
+                is_kept: false,
+                yields_under: yields_under.into(),
+            });
         }
-    }
-
-    /// True if it had only one.
-    fn allow_all_positions(&mut self, slot: Slot<Waiter>) -> bool {
-        self.waiter(slot).has_one_position
-            && self.waiters.get_mut(slot).is_some_and(|it| std::mem::take(&mut it.has_one_position))
     }
 
     fn block_in(&mut self, bucket: Slot<Bucket>, slot: Slot<Waiter>) {
@@ -230,12 +242,13 @@ impl Limiter {
         let Some(waiter) = self.waiters.get_mut(slot) else { return };
         let Some(lines) = waiter.lines.take() else { return };
         let (id, key_values) = (waiter.id, waiter.key_values.clone());
-        for limit in std::iter::once(lines.blocked_by).chain(lines.also_needs).chain(lines.share) {
+        for limit in lines.limits().chain(lines.share) {
             let bucket = self.bucket_of_limit(limit, &key_values);
             let line = self.line(bucket);
             line.blocked_here.remove(&id);
             line.increments_here.remove(&id);
             line.blocked_elsewhere.remove(&id);
+            line.yielding.remove(&id);
             line.can_never_fit.remove(&id);
             line.kept.remove(id);
             self.mark_due(bucket);
@@ -300,20 +313,11 @@ impl Limiter {
             }
             let target = self.target_of_waiter(waiter, cx.now_ms);
             cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
-            let had_one_position = self.allow_all_positions(slot);
             match self.where_to_wait(&target, id) {
-                None if had_one_position && target.limits.len() > 1 => {
-                    let limit = self.buckets.get(bucket).limit;
-                    if let Some(here) = target.limits.iter().find(|applied| applied.limit == limit) {
-                        self.leave_lines(slot);
-                        self.enter_lines(slot, &target, *here, cx);
-                    }
-                    return self.report_ready_claim(slot);
-                }
                 Some(blocked_by) => {
                     self.note_unused_turn((slot, &target), bucket, cx);
                     self.leave_lines(slot);
-                    self.enter_lines(slot, &target, blocked_by, cx);
+                    self.wait_for(slot, &target, blocked_by, cx);
                 }
                 None if self.waiter(slot).kind == WaiterKind::Claim => return self.report_ready_claim(slot),
                 None => {
@@ -501,6 +505,10 @@ impl Limiter {
             for limit in lines.also_needs {
                 let (bucket, amount) = (self.bucket_of_limit(limit, &key_values), self.wanted(slot, limit));
                 self.line(bucket).blocked_elsewhere.insert(id, amount);
+            }
+            for limit in lines.yields_under {
+                let bucket = self.bucket_of_limit(limit, &key_values);
+                self.line(bucket).yielding.insert(id);
             }
             if let Some(share) = lines.share {
                 let bucket = self.bucket_of_limit(share, &key_values);

@@ -96,23 +96,6 @@ impl Limiter {
         Some(self.denial_by(applied, &target, cx))
     }
 
-    /// The denial by one of the limits of a claim, which are counted in a circle, if that blocks it. `None` unless it has more than two,
-    /// or if that one may lack only a loan.
-    pub(crate) fn denial_by_nth(
-        &mut self,
-        nth: usize,
-        key_values: &KeyValues,
-        demand: &Demand,
-        cx: &mut Context,
-    ) -> Option<Denied> {
-        let target = self.target_for(key_values, demand, cx.now_ms);
-        cx.work.spend(target.limits.len());
-        let count = Some(self.enforced(&target).count()).filter(|count| *count > 2)?;
-        let applied = self.enforced(&target).nth(nth % count)?;
-        let blocks = !self.is_global(applied.limit) && !self.allows(&target, applied, NEWCOMER);
-        blocks.then(|| self.denial_by(applied, &target, cx))
-    }
-
     /// The whole bucket to which a watched one belongs.
     pub(crate) fn whole_bucket_around(&self, id: BucketId, amount: u64, cx: &mut Context) -> Option<WholeBucket> {
         let bucket = self.buckets.get(self.known_bucket(id)?);

@@ -126,7 +126,7 @@ impl Limiter {
     pub(crate) fn has_line_over(&self, counter: Id) -> bool {
         let mut lines =
             self.bucket_slots(counter).iter().filter_map(|bucket| self.buckets.get(*bucket).line.as_deref());
-        lines.any(|line| !line.blocked_here.is_empty() || !line.blocked_elsewhere.is_empty())
+        lines.any(|line| line.in_line() > 0)
     }
 
     /// Some of the counters that use a limit, each with up to `holds` holds.

@@ -73,8 +73,7 @@ impl Limiter {
     }
 
     fn waits_under(&self, slot: Slot<Waiter>, rule: Slot<Rule>) -> bool {
-        let Some(WaiterLines { blocked_by, also_needs, .. }) = &self.waiter(slot).lines else { return false };
-        std::iter::once(blocked_by).chain(also_needs).any(|limit| self.rule_set.rule_of(*limit) == rule)
+        self.waiter(slot).lines.iter().flat_map(WaiterLines::limits).any(|limit| self.rule_set.rule_of(limit) == rule)
     }
 
     /// Notifies the watchers of every bucket: it may have capacity now, or limit nothing any more.

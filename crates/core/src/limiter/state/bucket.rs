@@ -5,7 +5,7 @@
 
 use std::{
     borrow::Cow,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::{Bound, Deref},
 };
 
@@ -55,8 +55,10 @@ pub(in crate::limiter) struct Line {
     pub(in crate::limiter) blocked_here: BTreeMap<WaiterId, Slot<Waiter>>,
     /// Those of them that are not for items.
     pub(in crate::limiter) increments_here: BTreeMap<WaiterId, Slot<Waiter>>,
-    /// Waiters that another bucket blocks and that need capacity here, too, each with the amount.
+    /// Waiters that another bucket blocks and that can reserve capacity here, each with the amount.
     pub(in crate::limiter) blocked_elsewhere: BTreeMap<WaiterId, u64>,
+    /// The others that need capacity here, too. They are in nobody's way.
+    pub(in crate::limiter) yielding: BTreeSet<WaiterId>,
     /// Waiters that want more than the limit allows at all. They wait until the limit changes, and block no other request.
     pub(in crate::limiter) can_never_fit: BTreeMap<WaiterId, Slot<Waiter>>,
     /// Claims that nothing blocks, and whose worker has yet to come for the item.
@@ -76,7 +78,12 @@ impl Line {
 
     /// How many wait here, for whatever reason.
     pub(in crate::limiter) fn waiting(&self) -> usize {
-        self.blocked_here.len() + self.blocked_elsewhere.len() + self.can_never_fit.len() + self.kept.len()
+        self.in_line() + self.can_never_fit.len() + self.kept.len()
+    }
+
+    /// Those of them that some bucket blocks, and that may get capacity when others give it back.
+    pub(in crate::limiter) fn in_line(&self) -> usize {
+        self.blocked_here.len() + self.blocked_elsewhere.len() + self.yielding.len()
     }
 }
 

@@ -351,9 +351,19 @@ pub(crate) struct Waiter {
     /// The length of a window, for each time that it had capacity while another limit blocked the waiter.
     #[serde(rename = "+23 unused_windows_ms")]
     pub(in crate::limiter) unused_windows_ms: Vec<u64>,
-    /// Whether it has no position under the limits that do not block it. That ends when it first has capacity.
-    #[serde(rename = "+23 has_one_position")]
-    pub(in crate::limiter) has_one_position: bool,
+    /// The limits that it has waited for, the latest last. Empty if it has only one.
+    #[serde(rename = "+23 waits")]
+    pub(in crate::limiter) waits: Vec<LimitWait>,
+}
+
+/// How a waiter has fared under one of its limits.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::limiter) struct LimitWait {
+    pub(in crate::limiter) limit: LimitRef,
+    /// How often the limit has had capacity for it while another one blocked it.
+    pub(in crate::limiter) unused_turns: u8,
+    /// Whether its next turn counts. One that has queued behind others is moved back and forth whenever those are served.
+    pub(in crate::limiter) came_first: bool,
 }
 
 impl Waiter {
@@ -370,7 +380,7 @@ impl Waiter {
             loans: 0,
             starves_since_ms: None,
             unused_windows_ms: Vec::new(),
-            has_one_position: false,
+            waits: Vec::new(),
         }
     }
 
@@ -407,7 +417,7 @@ pub(in crate::limiter) struct WaiterLines {
     pub(in crate::limiter) blocked_by: LimitRef,
     /// False if it wants more than this limit allows at all. Then it is in no other wait queue.
     pub(in crate::limiter) can_ever_fit: bool,
-    /// The other limits under which it needs capacity.
+    /// The other limits under which capacity is kept for it, now or after it has been overtaken often enough.
     pub(in crate::limiter) also_needs: Box<[LimitRef]>,
     /// Its share of the limit that has no capacity for it.
     #[serde(rename = "+6 share")]
@@ -415,6 +425,16 @@ pub(in crate::limiter) struct WaiterLines {
     /// Whether it is a claim that nothing blocks, and for which all these limits keep capacity.
     #[serde(rename = "+23 is_kept")]
     pub(in crate::limiter) is_kept: bool,
+    /// The other limits under which anybody may overtake it.
+    #[serde(rename = "+23 yields_under")]
+    pub(in crate::limiter) yields_under: Box<[LimitRef]>,
+}
+
+impl WaiterLines {
+    /// All but the share, beginning with the one that blocks it.
+    pub(in crate::limiter) fn limits(&self) -> impl Iterator<Item = LimitRef> {
+        std::iter::once(self.blocked_by).chain(self.also_needs.iter().chain(&self.yields_under).copied())
+    }
 }
 
 impl Row for Waiter {

@@ -140,8 +140,33 @@ fn a_request_that_needs_two_limits_is_overtaken_a_limited_number_of_times() {
 }
 
 #[test]
-fn capacity_is_kept_for_requests_that_were_overtaken_too_often() {
+fn capacity_is_kept_for_a_request_that_has_come_back_to_a_limit_twice() {
     let mut world = World::at(1_000);
+    world.rule("a", pattern(&[("a", "*")]), 1);
+    world.rule("b", pattern(&[("b", "*")]), 1);
+    let (a, b) = (counter(&[("a", "1")]), counter(&[("b", "1")]));
+    world.try_increment(&a, 1).unwrap();
+    let waiter = world.wait(&counter(&[("a", "1"), ("b", "1")]), 1);
+    for (blocking, other) in [(&a, &b), (&b, &a), (&a, &b), (&b, &a)] {
+        for _ in 0..=crate::limits::OVERTAKING_MAX {
+            world.try_increment(other, 1).unwrap();
+            world.decrement(other, 1).unwrap();
+        }
+        world.try_increment(other, 1).unwrap();
+        world.decrement(blocking, 1).unwrap();
+        world = world.restored();
+    }
+    let Err(Error::LimitReached { denied_by, .. }) = world.try_increment(&b, 1) else { panic!() };
+    assert_eq!(names(&denied_by), ["b [b=\"1\"] 0+1/1 waiting 1"]);
+    world.decrement(&a, 1).unwrap();
+    assert_eq!(world.resolved(), [(waiter, true)]);
+}
+
+#[test]
+fn an_older_log_keeps_capacity_for_requests_that_were_overtaken_too_often() {
+    let mut world = World::at(1_000);
+    world.cx.version = LogVersion(22);
+    world.limiter.follow_version(world.cx.version);
     world.rule("a", pattern(&[("a", "*")]), 1);
     world.rule("b", pattern(&[("b", "*")]), 4);
     let (a, b) = (counter(&[("a", "1")]), counter(&[("b", "1")]));

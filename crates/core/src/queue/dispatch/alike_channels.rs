@@ -28,7 +28,7 @@ use crate::{
 
 /// The most pools, channels of a pool, and claims of a bucket that are looked at.
 const LOOKED_AT: usize = 16;
-/// So many reserve at the same time. A claim may have to be overtaken 100 times, and one after the other would take much longer.
+/// So many reserve at the same time. A claim may have to wait for each limit three times, and one after the other would take much longer.
 const RESERVING_MAX: usize = 4;
 
 /// The bucket that a channel has waited for, and the one that blocks it now, each with the amount that it needs there.

@@ -8,11 +8,7 @@
 //! So a release opens a few sets, however many different weights or costs wait. With few, a heavy item reserves only if another would
 //! overtake it, and until then an urgent item that comes later still goes first.
 
-use willow_model::{
-    Id,
-    bugs::{self, Bug},
-    visits,
-};
+use willow_model::{Id, visits};
 
 use super::{
     alike_channels::follows_alike,
@@ -21,7 +17,7 @@ use super::{
     oversized_items::set_aside_next_item,
     owners::want_back,
     picker::Picker,
-    waiting_claims::{LIMIT_CHANGES_MIN, claim_of, join_wait_queue, note_blocking_limit, note_denial},
+    waiting_claims::{claim_of, join_wait_queue, note_blocking_limit},
 };
 use crate::{
     Context, Feature,
@@ -71,7 +67,6 @@ pub(super) fn hold_back(
     };
     cx.work.spend(DENIED);
     queues.blocked_sets.count_denial();
-    blocked_by = limit_in_turn(queues, slot, blocked_by, limiter, cx).unwrap_or(blocked_by);
     if let BlockedBy::Limit { bucket, weight } = &mut blocked_by {
         if set_aside_next_item(queues, slot, limiter, cx) {
             return false;
@@ -98,27 +93,6 @@ pub(super) fn hold_back(
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.passed_by = None);
     }
     true
-}
-
-/// A channel that moves from one limit to another waits for each of its limits in turn. Otherwise, it could go back and forth between two
-/// busy ones until it reserves both, although a third one blocks it all the time.
-fn limit_in_turn(
-    queues: &mut Queues,
-    slot: Slot<Channel>,
-    blocked_by: BlockedBy,
-    limiter: &mut Limiter,
-    cx: &mut Context,
-) -> Option<BlockedBy> {
-    let (BlockedBy::Limit { bucket, .. }, channel) = (blocked_by, queues.channel_row(slot)) else { return None };
-    let history =
-        channel.limit_history.as_deref().filter(|it| it.waiter.is_none() && it.changes < LIMIT_CHANGES_MIN)?;
-    let (before, nth) = (awaited_by(channel).unwrap_or(history.bucket), history.changes as usize);
-    if before == bucket || !cx.has(Feature::BestItemFirst) || bugs::is_on(Bug::ThirdLimitOverlooked) {
-        return None;
-    }
-    let demand = queues.demand_of(slot);
-    let denied = limiter.denial_by_nth(nth, &queues.counter_of(slot), &demand, cx).filter(|it| it.bucket != before)?;
-    Some(note_denial(queues, slot, &demand, denied))
 }
 
 /// Lets a channel reserve if its blocking limit has changed often enough. Behind others that are alike, it starts to count again.

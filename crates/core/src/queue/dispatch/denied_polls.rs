@@ -11,7 +11,7 @@ use super::{
     picker::{DeniedChannel, Picker, wants},
     polls::{has_waiting_worker, is_ignored},
     regular_polls::{note_poll, polls_for},
-    sides::{first_ranked, rank_of},
+    sides::{COMPARED_MAX, first_ranked, rank_of},
     waiting_claims::{LIMIT_CHANGES_MIN, claim_of, join_wait_queue, note_lost_turn},
 };
 use crate::{
@@ -24,8 +24,7 @@ use crate::{
     table::Slot,
 };
 
-/// The most claims that are compared with a request, and the most that it takes over.
-const COMPARED_MAX: usize = 256;
+/// The most claims that a request takes over.
 const TAKEN_OVER_MAX: usize = 16;
 
 /// A limit has denied a channel to a request that has just come.

@@ -3,7 +3,8 @@
 use super::{
     picker::{Picker, wants},
     polls::{has_waiting_worker, is_ignored},
-    regular_polls::{COMPARED_MAX, GAP_MAX_MS, in_time, polls_for},
+    regular_polls::{GAP_MAX_MS, in_time, polls_for},
+    sides::COMPARED_MAX,
 };
 use crate::{
     Context,

@@ -18,9 +18,9 @@ use super::{
     blocked_sets::open_blocked_set,
     consumer_groups::Taker,
     overtaking::move_if_blocked_beside,
-    picker::{Picker, wants},
-    polls::{is_kept, is_polled},
+    polls::{is_kept, is_polled, wanted_of},
     regular_polls::{note_absence, note_poll},
+    returning_workers::has_expected_worker,
     sides::find_taker,
     waiting_claims::{CHECK_EVERY_MS, LIMIT_CHANGES_MIN, claim_of, is_crowded_out},
 };
@@ -43,35 +43,57 @@ pub(in crate::queue) fn check_claims(queues: &mut Queues, limiter: &mut Limiter,
     queues.waiting_claims.timer_has_fired();
     while let Some((slot, was_unwanted)) = queues.waiting_claims.due(&queues.channels, cx.now_ms) {
         cx.work.spend(ROW_CHANGED);
-        let is_kept = is_kept(queues, slot, limiter);
-        let taker = if is_kept { Taker::Nobody } else { find_taker(queues, slot, true, WaiterId(0), cx) };
-        let is_unwanted = is_kept || taker == Taker::Nobody && !awaits_borrowers(queues, slot, limiter, cx);
-        if has_waited_long(queues, taker, cx) {
-            queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = false);
-        }
-        if is_unwanted && was_unwanted || is_crowded_out(queues, slot, limiter, cx) {
-            let has_stayed_away = is_unwanted && was_unwanted && is_polled(queues, slot);
-            // Under a global limit, the capacity may have been idle for it without ever arriving here.
-            let is_borrowed = awaited_by(queues.channel_row(slot)).is_some_and(|bucket| limiter.is_borrowed(bucket));
-            let lapses = queues.channel_row(slot).limit_history.as_ref().map_or(0, |history| history.lapses);
-            lapse(queues, slot, limiter, cx);
-            let was_idle = is_kept || has_stayed_away && is_borrowed && !bugs::is_on(Bug::SlowPollsReserveAgain);
-            if has_stayed_away {
-                queues.waiting_claims.update(&mut queues.channels, slot, |it| note_absence(it, was_idle, cx.now_ms));
-            }
-            if was_idle {
-                queues.waiting_claims.update(&mut queues.channels, slot, |it| {
-                    (it.is_unwanted, it.ignored_polls) = (false, LIMIT_CHANGES_MIN << lapses);
-                    it.lapses = (lapses + 1).min(DOUBLINGS_MAX);
-                });
-            }
+        if is_kept(queues, slot, limiter) && !is_polled(queues, slot) {
+            check_expected(queues, slot, cx);
         } else {
-            queues.waiting_claims.check_again(&mut queues.channels, slot, is_unwanted, cx);
-            check_other_limits(queues, slot, limiter, cx);
+            check_claim(queues, (slot, was_unwanted), limiter, cx);
         }
         if cx.work.is_spent() {
             return;
         }
+    }
+}
+
+/// Its capacity is kept for a [worker that reconnects](super::returning_workers).
+fn check_expected(queues: &mut Queues, slot: Slot<Channel>, cx: &mut Context) {
+    if has_expected_worker(queues, slot, cx) {
+        queues.waiting_claims.check_soon(&mut queues.channels, slot, cx);
+    } else {
+        queues.waiting_claims.give_up(&mut queues.channels, slot, false, cx);
+    }
+}
+
+fn check_claim(
+    queues: &mut Queues,
+    (slot, was_unwanted): (Slot<Channel>, bool),
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let is_kept = is_kept(queues, slot, limiter);
+    let taker = if is_kept { Taker::Nobody } else { find_taker(queues, slot, true, WaiterId(0), cx) };
+    let is_unwanted = is_kept || taker == Taker::Nobody && !awaits_borrowers(queues, slot, limiter, cx);
+    if has_waited_long(queues, taker, cx) {
+        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = false);
+    }
+    if is_unwanted && was_unwanted || is_crowded_out(queues, slot, limiter, cx) {
+        let has_stayed_away = is_unwanted && was_unwanted && is_polled(queues, slot);
+        // Under a global limit, the capacity may have been idle for it without ever arriving here.
+        let is_borrowed = awaited_by(queues.channel_row(slot)).is_some_and(|bucket| limiter.is_borrowed(bucket));
+        let lapses = queues.channel_row(slot).limit_history.as_ref().map_or(0, |history| history.lapses);
+        lapse(queues, slot, limiter, cx);
+        let was_idle = is_kept || has_stayed_away && is_borrowed && !bugs::is_on(Bug::SlowPollsReserveAgain);
+        if has_stayed_away {
+            queues.waiting_claims.update(&mut queues.channels, slot, |it| note_absence(it, was_idle, cx.now_ms));
+        }
+        if was_idle {
+            queues.waiting_claims.update(&mut queues.channels, slot, |it| {
+                (it.is_unwanted, it.ignored_polls) = (false, LIMIT_CHANGES_MIN << lapses);
+                it.lapses = (lapses + 1).min(DOUBLINGS_MAX);
+            });
+        }
+    } else {
+        queues.waiting_claims.check_again(&mut queues.channels, slot, is_unwanted, cx);
+        check_other_limits(queues, slot, limiter, cx);
     }
 }
 
@@ -171,24 +193,4 @@ pub(super) fn withdraw_polled_owners(
             queues.unblock_channel(slot, limiter);
         }
     }
-}
-
-/// Those of the channels that a worker wants, and whose capacity is not kept yet, as far as the entry has time.
-fn wanted_of(
-    queues: &Queues,
-    mut channels: Vec<Slot<Channel>>,
-    (queue, dequeue): (Slot<QueueRow>, &Dequeue),
-    limiter: &Limiter,
-    cx: &mut Context,
-) -> Vec<Slot<Channel>> {
-    if channels.is_empty() {
-        return channels;
-    }
-    let picker = Picker::new(queue, dequeue, queues.state(queue), &mut cx.work);
-    channels.truncate((cx.work.left() / picker.row_cost).max(1));
-    cx.work.spend(channels.len() * picker.row_cost);
-    channels.retain(|slot| {
-        wants(&queues.channels, queues.state(queue), &picker, *slot) && !is_kept(queues, *slot, limiter)
-    });
-    channels
 }

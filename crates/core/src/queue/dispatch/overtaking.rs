@@ -19,7 +19,7 @@ use super::{
     next_turn::{Asker, Entrant, next_in_turn, turn_of},
     picker::{Picker, wants},
     polls::{passed_channels, show_to_polls},
-    returning_workers::note_position,
+    returning_workers::reserve_for_absent,
     sides::{Candidate, Side, find_taker, first_available, is_available},
     waiting_claims::{claim_of, join_wait_queue, join_wait_queue_at, note_denial, note_lost_turn},
 };
@@ -213,7 +213,7 @@ pub(super) fn reserve_before_increment(
     }
     match next_to_reserve(queues, (bucket, shared), limiter, cx) {
         Some((slot, part)) => join_wait_queue_at(queues, slot, (part, *ahead), limiter, cx),
-        None => note_position(queues, passed, cx),
+        None => reserve_for_absent(queues, passed, limiter, cx),
     }
 }
 

@@ -6,7 +6,7 @@
 //!  polls are denied it ten times, or once if that work was lighter ──► its claim joins the wait queue
 //!  the claim of a polled channel is ready                          ──► the Limiter keeps its capacity for the next poll
 //! ```
-//! Within the guarantee of a share, the first poll is enough. If no poll comes in time, the claim [lapses](super::lapsed_claims), and at least the next ten are ignored.
+//! Within the guarantee of a share, no work has to pass it. If no poll comes in time, the claim [lapses](super::lapsed_claims), and at least the next ten are ignored.
 //! Otherwise, a slow worker would keep the capacity idle after each of its polls, and never get it. [`super::regular_polls`] does the same for many slow workers.
 
 use std::cell::{Cell, LazyCell};
@@ -136,10 +136,19 @@ pub(super) fn keep_for_poll(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> bool {
-    let channel = queues.channel_row(slot);
-    let is_kept = is_polled(queues, slot)
+    is_polled(queues, slot)
         && is_trusted(queues, slot, limiter, cx.now_ms)
-        && is_served(queues, channel.queue)
+        && keep_capacity(queues, (slot, claim), limiter, cx)
+}
+
+/// Keeps the capacity of a ready claim, and lets dequeues find its channel. False if the item could not start.
+pub(super) fn keep_capacity(
+    queues: &mut Queues,
+    (slot, claim): (Slot<Channel>, WaiterId),
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> bool {
+    let is_kept = is_served(queues, queues.channel_row(slot).queue)
         && pause_of(&queues.channels, &queues.queue_states, slot, cx).is_none()
         && limiter.keep_claim(claim, cx);
     if is_kept {
@@ -184,4 +193,24 @@ pub(in crate::queue) fn awaits_poll(
 /// Whether the Limiter keeps capacity for the next item of a channel.
 pub(super) fn is_kept(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter) -> bool {
     claim_of(queues, slot).is_some_and(|claim| limiter.is_kept(claim))
+}
+
+/// Those of the channels that a worker wants, and whose capacity is not kept yet, as far as the entry has time.
+pub(super) fn wanted_of(
+    queues: &Queues,
+    mut channels: Vec<Slot<Channel>>,
+    (queue, dequeue): (Slot<QueueRow>, &Dequeue),
+    limiter: &Limiter,
+    cx: &mut Context,
+) -> Vec<Slot<Channel>> {
+    if channels.is_empty() {
+        return channels;
+    }
+    let picker = Picker::new(queue, dequeue, queues.state(queue), &mut cx.work);
+    channels.truncate((cx.work.left() / picker.row_cost).max(1));
+    cx.work.spend(channels.len() * picker.row_cost);
+    channels.retain(|slot| {
+        wants(&queues.channels, queues.state(queue), &picker, *slot) && !is_kept(queues, *slot, limiter)
+    });
+    channels
 }

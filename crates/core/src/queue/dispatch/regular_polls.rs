@@ -20,7 +20,7 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
-use super::blocked_lists::awaited_by;
+use super::{blocked_lists::awaited_by, sides::COMPARED_MAX};
 use crate::{
     limiter::Limiter,
     queue::{
@@ -39,8 +39,6 @@ const PROOF_MS: u64 = 10_000;
 const MISSED_MAX: usize = 4;
 /// How long it counts that a worker has stayed away.
 const OVERDUE_MS: u64 = 600_000;
-/// The most channels of a queue that a request is compared with. For the others, it counts if it tries them.
-pub(super) const COMPARED_MAX: usize = 256;
 
 /// The channels whose workers have yet to show that they come back, or have stayed away. Derived.
 #[derive(Debug, Default)]
@@ -71,7 +69,7 @@ impl PolledChannels {
         }
     }
 
-    /// The channels for which a poll counts if it comes now.
+    /// Some channels for which a poll counts if it comes now. For the others, it counts if it tries them.
     pub(super) fn awaited(&self, queue: Slot<QueueRow>, now_ms: u64) -> impl Iterator<Item = Slot<Channel>> {
         self.last_polled(queue, in_time(now_ms))
     }

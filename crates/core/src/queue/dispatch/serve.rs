@@ -23,7 +23,7 @@ use super::{
     oversized_items::start_oversized_rechecks,
     overtaking::reserve_before_increment,
     polls::keep_for_poll,
-    returning_workers::regain_positions,
+    returning_workers::{keep_for_expected, regain_positions},
     sides::find_taker,
     take_items::Scope,
     takers::{Served, draw_like, receiver, serve_consumer},
@@ -262,7 +262,7 @@ pub(in crate::queue) fn serve_returned(queues: &mut Queues, waiter: WaiterId, li
     regain_positions(queues, waiter, limiter, cx);
 }
 
-/// Nothing blocks this waiting claim any more: gives its channel to the consumer that waits longest for it, or keeps it for a poll.
+/// Nothing blocks this waiting claim any more: gives its channel to the consumer that waits longest for it, or keeps it for one that is away.
 fn serve_ready_claim(queues: &mut Queues, claim: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
     let Some(slot) = queues.waiting_claims.channel_of(claim) else { return limiter.cancel_claim(claim, cx) };
     cx.work.allow_at_least(limits::COMMAND_ROWS_MIN);
@@ -270,7 +270,9 @@ fn serve_ready_claim(queues: &mut Queues, claim: WaiterId, limiter: &mut Limiter
         Taker::Consumer(consumer) => {
             matches!(serve_consumer(queues, consumer, Scope::Only(slot), None, limiter, cx), Served::Items)
         }
-        Taker::Nobody => keep_for_poll(queues, (slot, claim), limiter, cx),
+        Taker::Nobody => {
+            keep_for_poll(queues, (slot, claim), limiter, cx) || keep_for_expected(queues, (slot, claim), limiter, cx)
+        }
         Taker::AskFrom(_) => false,
     };
     if !is_taken && cx.has(Feature::TurnsUnderLimits) {

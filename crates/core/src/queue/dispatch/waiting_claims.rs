@@ -184,6 +184,11 @@ impl WaitingClaims {
         self.change_limit_history(channels, slot, bucket, |it| (it.check_ms, it.is_unwanted) = (check_ms, is_unwanted));
     }
 
+    pub(super) fn check_soon(&mut self, channels: &mut Table<Channel>, slot: Slot<Channel>, cx: &Context) {
+        let check_ms = Some(cx.after(1).div_ceil(CHECK_STEP_MS).saturating_mul(CHECK_STEP_MS));
+        self.update(channels, slot, |history| history.check_ms = check_ms);
+    }
+
     /// Cancels a claim for which there is no worker. Its channel is owed the next delivery.
     pub(super) fn give_up(
         &mut self,
@@ -414,18 +419,7 @@ pub(super) fn join_wait_queue_at(
     }
     let position = queues.channel_row(slot).limit_history.as_ref().and_then(|history| history.position);
     let waiter = position.filter(|old| !queues.waiting_claims.cancelled.contains(old)).unwrap_or(waiter);
-    let history = queues.channel_row(slot).limit_history.as_ref();
-    let (counter, demand) = (queues.counter_of(slot), queues.demand_of(slot));
-    // Borrowers are preempted only while its other limits have capacity, which busy ones never have unless it is reserved.
-    let is_owner = || limiter.has_shares() && limiter.may_preempt(&counter, &demand, cx.now_ms);
-    if history.is_some_and(|it| it.changes >= LIMIT_CHANGES_MIN)
-        || !cx.has(Feature::BestItemFirst)
-        || is_owner() && !bugs::is_on(Bug::OwnerWaitsForOneLimit)
-    {
-        limiter.wait_to_claim(waiter, &counter, &demand, cx);
-    } else {
-        limiter.wait_for_one_limit(waiter, &counter, &demand, cx);
-    }
+    limiter.wait_to_claim(waiter, &queues.counter_of(slot), &queues.demand_of(slot), cx);
     let join = |history: &mut LimitHistory| (history.waiter, history.is_unwanted) = (Some(waiter), false);
     queues.waiting_claims.change_limit_history(&mut queues.channels, slot, bucket, join);
 }

@@ -7,7 +7,7 @@ use willow_query::Compiled;
 
 use crate::{
     WaiterId,
-    context::work::Work,
+    context::{callers::Callers, work::Work},
     limiter::{BlockedWork, Limiter},
     limits,
     queue::{
@@ -16,6 +16,7 @@ use crate::{
             channel_order::ChannelOrder,
             consumer_groups::{Taker, channel_query},
             polls::is_polled,
+            returning_workers::expected_requests,
             waiting_claims::claim_of,
         },
         state::{
@@ -37,15 +38,21 @@ const SAMPLE: usize = 64;
 pub(crate) struct WorkerDemand<'a> {
     queues: &'a Queues,
     limiter: &'a Limiter,
+    callers: &'a Callers,
     now_ms: u64,
     work: Work,
     recent: BTreeMap<Slot<QueueRow>, Vec<(Compiled, &'a [Toleration])>>,
 }
 
-pub(in crate::queue) fn worker_demand<'a>(queues: &'a Queues, limiter: &'a Limiter, now_ms: u64) -> WorkerDemand<'a> {
+pub(in crate::queue) fn worker_demand<'a>(
+    queues: &'a Queues,
+    limiter: &'a Limiter,
+    callers: &'a Callers,
+    now_ms: u64,
+) -> WorkerDemand<'a> {
     let mut work = Work::default();
     work.allow(limits::READ_ROWS);
-    WorkerDemand { queues, limiter, now_ms, work, recent: BTreeMap::new() }
+    WorkerDemand { queues, limiter, callers, now_ms, work, recent: BTreeMap::new() }
 }
 
 /// Whether some queue has a channel that is neither empty nor known to be blocked.
@@ -89,7 +96,8 @@ impl WorkerDemand<'_> {
         let (row, state) = (queues.queue_row(queue), queues.state(queue));
         let recent = self.recent.entry(queue).or_insert_with(|| {
             let requests = queues.recent_requests.since(row.created, self.now_ms.saturating_sub(RECENT_MS));
-            requests.take(SAMPLE).map(|it| (state.index.compile(&channel_query(it)), &it.tolerations[..])).collect()
+            let requests = requests.take(SAMPLE).chain(expected_requests(queues, queue, self.callers));
+            requests.map(|it| (state.index.compile(&channel_query(it)), &it.tolerations[..])).collect()
         });
         if row.deleting || row.paused_whole(PauseKind::Dequeue) || state.groups.waiting() == 0 && recent.is_empty() {
             return false;

@@ -200,7 +200,7 @@ fn failure_181_items_that_a_third_limit_blocks_reserve_neither_of_two_busy_ones(
     let orders = [["a", "b", "c"], ["a", "c", "b"], ["c", "a", "b"]];
     let starts = || orders.map(|names| [3_600_000, 0].map(|wait_ms| late_starts_beside_blocked(names, wait_ms)));
     assert_eq!(starts(), [[100; 2]; 3]);
-    bugs::switch(Some(Bug::ThirdLimitOverlooked));
+    bugs::switch(Some(Bug::ReservesWhileBlocked));
     let starts = starts();
     bugs::switch(None);
     assert!(starts.as_flattened().contains(&0), "{starts:?}");

@@ -421,20 +421,20 @@ fn holds_pass_a_reservation_whose_other_limit_waits_for_an_item_in_flight() {
     for kind in ["api=true kind=api", "pool=db api=true kind=both"] {
         workers.bench.try_enqueue(vec![item(kind, kind)]);
     }
-    let hold = Increment { key_values: kv("api=true"), hold_ttl_ms: Some(100), ..waiting_increment() };
-    // The two limits are in use by turns, until the item under both waits in their wait queues.
-    for kind in ["pool=db kind=db", "api=true kind=api"].into_iter().cycle().take(13) {
+    let hold = Increment { key_values: kv("pool=db"), hold_ttl_ms: Some(100), ..waiting_increment() };
+    // The two limits are in use by turns, until the item under both keeps one while it waits for the other.
+    for kind in ["pool=db kind=db", "api=true kind=api"].into_iter().cycle().take(14) {
         workers.bench.try_enqueue(vec![with(item(kind, kind), |it| it.priority = Some(1))]);
         workers.receive();
         let done = workers.running.remove(0);
         workers.bench.ack(&done);
         workers.receive();
     }
-    assert_eq!(workers.running.iter().map(data).collect::<Vec<_>>(), ["pool=db kind=db"]);
+    assert_eq!(workers.running.iter().map(data).collect::<Vec<_>>(), ["api=true kind=api"]);
     for number in 0..200 {
         if number == 150 {
             // The reservation blocks this item, whose own claim then stands ahead of the holds.
-            workers.bench.try_enqueue(vec![item("api=true kind=api", "behind")]);
+            workers.bench.try_enqueue(vec![item("pool=db kind=db", "behind")]);
             workers.increment(hold.clone());
             workers.increment(hold.clone());
             (0..2).for_each(|_| workers.bench.logged.pass(101));
@@ -466,12 +466,14 @@ fn with_two_limits_and_a_share() -> Workers {
 #[test]
 fn a_share_passes_what_is_reserved_for_a_borrower_that_waits_for_another_limit() {
     let mut workers = with_two_limits_and_a_share();
-    workers.increment(Increment { hold_ttl_ms: Some(600_000), ..short_hold("api=true") });
+    workers.increment(short_hold("api=true"));
     workers.increment(short_hold("pool=db api=true"));
-    for _ in 0..100 {
-        assert_eq!(workers.increment(short_hold("pool=db")), None);
-        workers.bench.logged.pass(101);
+    // The borrower gets each limit twice while the other is in use.
+    for (keys, ttl_ms) in [("pool=db", 100), ("api=true", 100), ("pool=db", 100), ("api=true", 600_000)] {
+        workers.bench.logged.pass(51);
+        assert_eq!(workers.increment(Increment { hold_ttl_ms: Some(ttl_ms), ..short_hold(keys) }), None);
     }
+    workers.bench.logged.pass(51);
     workers.bench.apply(Increment { wait_ms: 0, ..short_hold("pool=db") }).expect_err("it is reserved");
     assert_eq!(workers.increment(short_hold("pool=db kind=own")), None);
     workers.bench.enqueue(item("pool=db kind=own", "own"));

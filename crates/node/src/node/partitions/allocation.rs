@@ -8,12 +8,9 @@
 //! Two reservations outlast a recall: what a partition keeps for a poll, and what a starving waiter needs while it waits for another
 //! bucket. Starving waiters go first, in the same order in all buckets, so the oldest gets all its loans.
 
-use std::{
-    cmp::Reverse,
-    ops::{
-        ControlFlow::{self, Break, Continue},
-        RangeBounds,
-    },
+use std::ops::{
+    ControlFlow::{self, Break, Continue},
+    RangeBounds,
 };
 
 use willow_core::limiter::{BucketUsage, LoanTerms, OnlyFor};
@@ -53,11 +50,6 @@ impl Loan {
     }
 }
 
-/// Whether unknown turns are inferred from usage and needs. That would hide either of these bugs.
-pub(super) fn infers_turns() -> bool {
-    !bugs::is_on(Bug::NewLenderHasNoTurns) && !bugs::is_on(Bug::LenderForgetsTurns)
-}
-
 /// The new loan of each borrower. Recalled capacity is lent only in a later round, when a report shows that it is unused.
 pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
     let mut round = Round::new(borrowers);
@@ -72,14 +64,15 @@ pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
         requests.extend(starving.map(|it| (Turn::Starving(it.since_ms), at, usage.kept.saturating_add(it.amount))));
     }
     requests.retain(|(.., need)| *need <= round.obtainable);
-    // Turns are equal mostly after a failover. A large need may have kept capacity idle, which would then be in vain.
-    let size = |need| Reverse(if infers_turns() { need } else { 0 });
-    requests.sort_unstable_by_key(|&(turn, at, need)| (turn, size(need), at, need));
-    let _held_back = requests.iter().enumerate().try_for_each(|(position, &(turn, at, need))| match turn {
-        Turn::Starving(_) if borrowers[at].usage.starving_elsewhere().is_some() => round.reserve(at, need),
-        _ => round.serve(at, need, requests.len() - position),
+    requests.sort_unstable();
+    let held_back = requests.iter().enumerate().find(|(position, (turn, at, need))| {
+        let step = match turn {
+            Turn::Starving(_) if borrowers[*at].usage.starving_elsewhere().is_some() => round.reserve(*at, *need),
+            _ => round.serve(*at, *need, requests.len() - position),
+        };
+        step.is_break()
     });
-    round.into_loans()
+    round.into_loans(held_back.map(|(_, (_, at, _))| *at))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -236,20 +229,21 @@ impl Round {
         parts.filter(move |(at, part)| *at != except && part.may_be_recalled()).map(|(_, part)| part)
     }
 
-    /// Also notes whose items are passed for lack of a waiting worker: they get no loan, or lose one that they have not used.
-    /// Items that hold others back although they lack another loan, too, are told the same, and then wait for that one first.
-    fn into_loans(self) -> Vec<Loan> {
+    /// Also notes the borrower that is `next`, and whose items are passed for lack of a waiting worker: they get no loan, or lose one that they
+    /// have not used. Items that hold others back although they lack another loan, too, are told the same, and then wait for that one first.
+    fn into_loans(self, next: Option<usize>) -> Vec<Loan> {
         let has_lent = self.parts.iter().any(|part| part.is_served);
         let waiting = self.parts.iter().filter(|part| !part.is_served && part.borrower.usage.need > 0).count();
-        let loan_of = |Part { borrower, mut loan, protected, is_served, .. }| {
+        let loan_of = |(at, Part { borrower, mut loan, protected, is_served, .. })| {
             let usage = borrower.usage;
+            loan.terms.has_turn = next.map_or(usage.terms.has_turn, |next| next == at) && !is_served && usage.need > 1;
             loan.terms.protected = protected;
             loan.terms.is_passed = has_lent && !is_served && usage.is_need_of_item && usage.has_no_waiter
                 || usage.lacks_other_loan && !is_served && waiting > 1
                 || borrower.has_idle_items && loan.amount < usage.loan;
             loan
         };
-        self.parts.into_iter().map(loan_of).collect()
+        self.parts.into_iter().enumerate().map(loan_of).collect()
     }
 }
 

@@ -20,7 +20,7 @@ use willow_model::{
 };
 
 use super::{
-    allocation::{Borrower, Loan, allocate, infers_turns},
+    allocation::{Borrower, Loan, allocate},
     exchange::{Agreement, Order},
     router::{Result, Router, all, unexpected, whole},
 };
@@ -93,13 +93,6 @@ struct Grant {
     for_increments_ms: u64,
     /// When the partition was last told that its items are passed.
     passed_ms: u64,
-}
-
-impl Grant {
-    /// Turns are not stored. A partition that uses capacity has had one, so those that only wait go first.
-    fn of_earlier_lender(usage: &BucketUsage) -> Self {
-        Self { at_ms: u64::from(usage.used > 0 && infers_turns()), ..Self::default() }
-    }
 }
 
 /// The result of an exchange.
@@ -327,11 +320,14 @@ impl Account {
         let serves_itself = usage.terms.only_for.is_none() && usage.need <= usage.loan;
         let served_ms = if serves_itself { grant.at_ms.max(terms.now_ms.saturating_sub(turn_ms)) } else { grant.at_ms };
         let part = (usage.used as f64 / usage.limit.max(1) as f64).min(1.0);
+        let forgets = bugs::is_on(Bug::NewLenderHasNoTurns) || bugs::is_on(Bug::LenderForgetsTurns);
+        let has_earlier_turn = usage.terms.has_turn && served_ms == 0 && !forgets;
+        let turn_ms = 1 + served_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64;
         let lacks_other_loan = usage.lacks_other_loan && terms.now_ms >= grant.passed_ms + PASSED_AGAIN_MS;
         let usage = BucketUsage { lacks_other_loan, ..usage };
         (report.limits_defined == Some(terms.limits_defined)).then_some(Borrower {
             usage: if self.is_down { BucketUsage { need: 0, starving: None, ..usage } } else { usage },
-            turn_ms: served_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64,
+            turn_ms: if has_earlier_turn { 0 } else { turn_ms },
             increments_turn_ms: grant.for_increments_ms,
             is_protected: grant.at_ms > 0 && terms.now_ms < grant.at_ms + protected_ms,
             is_available: !self.is_down,
@@ -401,7 +397,7 @@ impl Account {
             }
         }
         for (bucket, usage) in buckets.into_iter().zip(std::mem::take(&mut report.usage)) {
-            let earlier = self.earlier_grants.remove(&bucket).unwrap_or_else(|| Grant::of_earlier_lender(&usage));
+            let earlier = self.earlier_grants.remove(&bucket).unwrap_or_default();
             let (known, grant) = self.buckets.entry(bucket).or_insert((usage, earlier));
             grant.is_unused &= usage.used <= known.used && usage.used < usage.loan;
             *known = usage;

@@ -27,6 +27,11 @@ impl Run {
                 assert!(row.lines.as_ref().unwrap().also_needs.contains(&bucket.limit), "{context}: {waiter:?}");
                 elsewhere += 1;
             }
+            for waiter in &line.yielding {
+                let row = limiter.waiters.by_key(waiter).unwrap();
+                assert!(row.lines.as_ref().unwrap().yields_under.contains(&bucket.limit), "{context}: {waiter:?}");
+                elsewhere += 1;
+            }
         }
         for (_, row) in limiter.lines.iter() {
             let bucket = limiter.buckets.get(limiter.buckets.find(row.limit, &row.values).unwrap());
@@ -36,7 +41,7 @@ impl Run {
         }
         for (_, row) in limiter.waiters.iter() {
             assert!(waiting.contains(&row.id), "{context}: {:?} is in no line", row.id);
-            elsewhere -= row.lines.as_ref().unwrap().also_needs.len();
+            elsewhere -= row.lines.as_ref().unwrap().limits().count() - 1;
             let target = limiter.target_of_waiter(row, self.naive.now_ms);
             let blocked_by = limiter.where_to_wait(&target, row.id);
             assert!(blocked_by.is_some(), "{context}: {:?} waits for nothing", row.id);

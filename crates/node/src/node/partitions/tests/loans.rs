@@ -156,40 +156,63 @@ fn items_under_no_global_limit_go_to_the_worker_that_waits_longest() {
     });
 }
 
+/// Whether a heavy item goes before the light ones of another partition that came after it, in a failover. Its worker is away for so long.
+async fn keeps_turn_in_failover(away_ms: Option<u64>) -> bool {
+    let mut is_first = true;
+    for (heavy, light, busy) in [(0, 1, 1), (1, 0, 0), (0, 1, 0), (1, 0, 1)] {
+        let (mut cluster, shop) = partitioned(3, 1).await;
+        shop.change(isolate(0)).await;
+        shop.run(global(Limit::At(4))).await;
+        let take = async |tenant: u32, request: &str| {
+            let asks = only(&format!(r#"tenant = "t{tenant}""#), 30_000);
+            let asks = Dequeue { max_items: 1, lease_ms: Some(600_000), ..asks };
+            deliveries(shop.try_run_as(request, asks).await.unwrap())
+        };
+        shop.run(enqueue([(busy, 1)])).await;
+        let running = take(busy, "running").await;
+        // The other partition has the last turn.
+        sleep_ms(3_000).await;
+        shop.run(release_hold(&shop.run(hold(light, 5_000)).await)).await;
+        let mut item = enqueue([(heavy, 1)]);
+        item.items[0].options.weight = Some(4);
+        shop.run(item).await;
+        let earlier = async {
+            if let Some(away_ms) = away_ms {
+                tokio::select! {
+                    biased;
+                    _ = take(heavy, "heavy") => unreachable!("another job is running"),
+                    () = sleep_ms(4_000) => {}
+                }
+                sleep_ms(away_ms).await;
+            }
+            take(heavy, "heavy").await
+        };
+        let later = async {
+            sleep_ms(2_000).await;
+            shop.run(enqueue([(light, 2)])).await;
+            take(light, "light").await
+        };
+        let failover = async {
+            sleep_ms(4_000).await;
+            let leader = cluster.leader(GroupId::DATA).unwrap();
+            shop.crash(&mut cluster, leader).await;
+            sleep_ms(8_000).await;
+            shop.run(ack(&running[0])).await;
+        };
+        let ((heavy, light), ()) = join(join(earlier, later), failover).await;
+        is_first &= (heavy.len(), light.len()) == (1, 0);
+    }
+    is_first
+}
+
 #[test]
 fn failure_180_a_heavy_item_keeps_its_turn_in_a_failover() {
-    catches(&[Bug::NewLenderHasNoTurns], || async {
-        let mut is_first = true;
-        for (heavy, light) in [(0, 1), (1, 0)] {
-            let (mut cluster, shop) = partitioned(3, 1).await;
-            shop.change(isolate(0)).await;
-            shop.run(global(Limit::At(4))).await;
-            let take = async |tenant: u32| {
-                let request = only(&format!(r#"tenant = "t{tenant}""#), 30_000);
-                deliveries(shop.run(Dequeue { max_items: 1, lease_ms: Some(600_000), ..request }).await)
-            };
-            shop.run(enqueue([(light, 1)])).await;
-            let running = take(light).await;
-            let mut item = enqueue([(heavy, 1)]);
-            item.items[0].options.weight = Some(4);
-            shop.run(item).await;
-            let later = async {
-                sleep_ms(2_000).await;
-                shop.run(enqueue([(light, 2)])).await;
-                take(light).await
-            };
-            let failover = async {
-                sleep_ms(4_000).await;
-                let leader = cluster.leader(GroupId::DATA).unwrap();
-                shop.crash(&mut cluster, leader).await;
-                sleep_ms(8_000).await;
-                shop.run(ack(&running[0])).await;
-            };
-            let ((heavy, light), ()) = join(join(take(heavy), later), failover).await;
-            is_first &= (heavy.len(), light.len()) == (1, 0);
-        }
-        is_first
-    });
+    catches(&[Bug::NewLenderHasNoTurns], || keeps_turn_in_failover(None));
+}
+
+#[test]
+fn failure_182_it_does_so_although_its_worker_reconnects_last() {
+    catches(&[Bug::AbsentWorkerLosesTurn], || keeps_turn_in_failover(Some(2_900)));
 }
 
 #[test]

@@ -139,6 +139,7 @@ impl Load {
 #[derive(Clone, Default)]
 struct Seen {
     running: u32,
+    starts: u32,
     last_start_ms: u128,
 }
 
@@ -170,7 +171,7 @@ impl Run {
     async fn using(&self, pool: usize, amount: u32, job: impl Future) {
         {
             let seen = &mut self.seen.lock()[pool];
-            *seen = Seen { running: seen.running + amount, last_start_ms: now_ms() };
+            *seen = Seen { running: seen.running + amount, starts: seen.starts + 1, last_start_ms: now_ms() };
             assert!(seen.running <= LIMIT || self.load.pools[pool].window_ms.is_some(), "exceeded: {:?}", self.load);
         }
         job.await;
@@ -211,6 +212,22 @@ impl Run {
             };
             sleep_ms(if has_run { 1 } else { 300 }).await;
         }
+    }
+
+    /// Never returns.
+    async fn rivals(&self) {
+        let rivals = self.load.pools.iter().enumerate().flat_map(|(at, pool)| {
+            let count = if pool.rivals == Rivals::ItemsWithHolds { LIMIT - 1 } else { LIMIT + 1 };
+            (0..count).map(move |number| self.rival(at, number.into()))
+        });
+        join_all(rivals).await;
+    }
+
+    /// The starts under each limit from now on.
+    async fn starts_in(&self, ms: u64) -> Vec<u32> {
+        self.seen.lock().iter_mut().for_each(|seen| seen.starts = 0);
+        sleep_ms(ms).await;
+        self.seen.lock().iter().map(|seen| seen.starts).collect()
     }
 
     /// Returns when the work has run that needs all limits.
@@ -269,9 +286,9 @@ impl Run {
     }
 }
 
-/// `None` if the work starves.
-async fn waited_ms(load: Load, deadline_ms: u64) -> Option<u128> {
-    let mut cluster = Cluster::of(if load.event == Some(Event::LenderCrashes) { 3 } else { 1 }).await;
+/// A space with the limits of a load.
+async fn begin(load: Load) -> (Cluster, Run) {
+    let cluster = Cluster::of(if load.event == Some(Event::LenderCrashes) { 3 } else { 1 }).await;
     let shop = Shop::create(&cluster).await;
     // Of equal turns, that of the first partition is served first. This must not help tenant 0.
     let isolated = (1..TENANTS).chain((load.event == Some(Event::RulesChange)).then_some(0));
@@ -284,11 +301,12 @@ async fn waited_ms(load: Load, deadline_ms: u64) -> Option<u128> {
         let (name, key_values) = (format!("p{number}").into(), key_values(&keys));
         shop.run(CreateRule { name, key_values, ..global(limit) }).await;
     }
-    let run = &Run { shop, seen: Mutex::new(vec![Seen::default(); load.pools.len()]), load };
-    let rivals = run.load.pools.iter().enumerate().flat_map(|(at, pool)| {
-        let count = if pool.rivals == Rivals::ItemsWithHolds { LIMIT - 1 } else { LIMIT + 1 };
-        (0..count).map(move |number| run.rival(at, number.into()))
-    });
+    (cluster, Run { shop, seen: Mutex::new(vec![Seen::default(); load.pools.len()]), load })
+}
+
+/// `None` if the work starves.
+async fn waited_ms(load: Load, deadline_ms: u64) -> Option<u128> {
+    let (mut cluster, run) = begin(load).await;
     let event = async {
         sleep_ms(if run.load.event == Some(Event::RulesChange) { 0 } else { 7_000 }).await;
         match run.load.event {
@@ -312,23 +330,70 @@ async fn waited_ms(load: Load, deadline_ms: u64) -> Option<u128> {
     tokio::select! {
         biased;
         waited_ms = run.measure() => Some(waited_ms),
-        _ = join(join_all(rivals), event) => None,
+        _ = join(run.rivals(), event) => None,
         () = sleep_ms(deadline_ms) => None,
     }
 }
 
+fn seeds(usual: u64) -> std::ops::Range<u64> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
+    let first = number("FIRST_STARVATION_SEED").unwrap_or(0);
+    first..first + number("STARVATION_SEEDS").unwrap_or(usual)
+}
+
 #[test]
 fn no_work_starves_under_global_limits() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
-    let first: u64 = number("FIRST_STARVATION_SEED").unwrap_or(0);
     let starves = |seed: &u64| {
         let load = Load::random(*seed);
         let waited_ms = SimRuntime::with_seed(*seed).block_on(Box::pin(waited_ms(load.clone(), DEADLINE_MS)));
         println!("seed {seed}: {waited_ms:?} ms, {load:?}");
         waited_ms.is_none()
     };
-    let starved: Vec<u64> = (first..first + number("STARVATION_SEEDS").unwrap_or(24)).filter(starves).collect();
+    let starved: Vec<u64> = seeds(24).filter(starves).collect();
     assert!(starved.is_empty(), "seeds: {starved:?}");
+}
+
+/// The starts per minute under each limit, before and after work has come that a long job blocks in the `stuck` one.
+async fn starts_beside_long_job(load: Load, stuck: usize) -> [Vec<u32>; 2] {
+    let (_cluster, run) = begin(load).await;
+    let keys = format!("tenant=t{} p{stuck}=1 long=1", run.load.pools[stuck].tenant);
+    run.enqueue([keys], 1).await;
+    run.take("long = 1", Order::Priority, 20_000).await.expect("nothing else runs");
+    let measure = async {
+        let before = run.starts_in(60_000).await;
+        let after = async {
+            sleep_ms(150_000).await;
+            run.starts_in(60_000).await
+        };
+        tokio::select! {
+            biased;
+            after = after => [before, after],
+            () = run.ask() => unreachable!("it does not fit"),
+        }
+    };
+    tokio::select! {
+        biased;
+        starts = measure => starts,
+        () = run.rivals() => unreachable!("they never stop"),
+    }
+}
+
+#[test]
+fn failure_181_work_that_a_long_job_blocks_keeps_no_other_global_limit_idle() {
+    let is_idle = |seed: &u64| {
+        let (mut load, stuck) = (Load::random(*seed), *seed as usize % 2);
+        load.pools.resize(load.pools.len().max(2), items_of(1));
+        for pool in load.pools.iter_mut().filter(|pool| pool.rivals == Rivals::ItemsWithHolds) {
+            pool.rivals = items_of(0).rivals;
+        }
+        (load.pools[stuck].window_ms, load.weight, load.event) = (None, LIMIT, Some(Event::Nothing));
+        let [before, after] =
+            SimRuntime::with_seed(*seed).block_on(Box::pin(starts_beside_long_job(load.clone(), stuck)));
+        println!("seed {seed}: {before:?} and then {after:?} starts, {load:?}");
+        (0..before.len()).any(|pool| pool != stuck && 4 * after[pool] < 3 * before[pool])
+    };
+    let idle: Vec<u64> = seeds(8).filter(is_idle).collect();
+    assert!(idle.is_empty(), "seeds: {idle:?}");
 }
 
 fn items_of(tenant: u32) -> Pool {
