@@ -122,11 +122,12 @@ impl Limiter {
     }
 
     /// A limit that blocks a request, and for which it has to wait before it reserves a loan of this `global` one. Another global limit
-    /// mostly lacks only a loan itself, so it counts only if it is slower or never allows so much.
+    /// mostly lacks only a loan itself, so it counts only if it is slower, has waiters or never allows so much.
     pub(super) fn blocking_before_loan(&self, target: &Target, global: AppliedLimit) -> Option<AppliedLimit> {
         let comes_first = |other: &AppliedLimit| {
             !self.is_global(other.limit)
                 || self.is_slower(other.limit, global.limit)
+                || self.is_behind(target, *other, NEWCOMER) && !self.is_slower(global.limit, other.limit)
                 || !self.rule_set.terms(other.limit).could_fit(other.requested)
         };
         let others = self.enforced(target).filter(|other| other.limit != global.limit && self.is_global(global.limit));
