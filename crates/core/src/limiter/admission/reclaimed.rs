@@ -19,7 +19,7 @@ use crate::{
         state::{
             bucket::Bucket,
             rows::{LimitRef, LineRow},
-            target::Target,
+            target::{AppliedLimit, Target},
         },
     },
     table::Slot,
@@ -72,6 +72,12 @@ impl Limiter {
             line.keep_until(row, (!line.reclaimed.is_empty()).then(|| cx.after(KEPT_MS)), cx);
             self.mark_due(bucket);
         }
+    }
+
+    /// Whether borrowers have just been preempted under a limit.
+    pub(super) fn was_reclaimed(&self, applied: AppliedLimit, now_ms: u64) -> bool {
+        let row = applied.bucket.and_then(|bucket| self.lines.get(self.row_of_line(bucket)?));
+        row.is_some_and(|row| row.asked_until_ms > 0 && row.is_reclaiming(now_ms))
     }
 
     /// No owner has come for what was kept.

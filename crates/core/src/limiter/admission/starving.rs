@@ -85,11 +85,14 @@ impl Limiter {
             || reclaims && !bugs::is_on(Bug::OwnerWaitsForOneLimit)
             || bugs::is_on(Bug::ReservesWhileBlocked);
         // What borrowers have given back must not be lent again while its owner gets a loan, or reclaims another share.
-        let is_brief = reclaims || self.is_global(blocked_by.limit);
+        let is_given_back = |other: AppliedLimit| {
+            self.can_reclaim(target, other)
+                && (reclaims || self.is_global(blocked_by.limit) && self.was_reclaimed(other, target.now_ms))
+        };
         let position = |other: AppliedLimit| {
             if self.is_slower(blocked_by.limit, other.limit) && !self.insists_on(waiter.id, blocked_by.limit) {
                 Position::Yields
-            } else if has_come_back || is_brief && self.can_reclaim(target, other) {
+            } else if has_come_back || is_given_back(other) {
                 Position::Reserves
             } else if counts {
                 Position::Counts

@@ -1,7 +1,8 @@
 //! The shares of a tenant's limit, beside global limits and while the tenant moves.
 
+use futures_util::future::join;
 use willow_core::Outcome;
-use willow_core::limiter::{CreateOverride, CreateRule, Limit, Selector};
+use willow_core::limiter::{CreateOverride, CreateRule, Increment, Limit, Selector};
 use willow_core::queue::{self, Delivered, Delivery, Dequeue, Extend};
 
 use super::shop::*;
@@ -12,8 +13,8 @@ async fn take(shop: &Shop) -> Delivery {
     deliveries(shop.run(Dequeue { max_items: 1, lease_ms: Some(600_000), ..dequeue(20_000) }).await).remove(0)
 }
 
-/// Two borrowers fill the limit, more wait, and so does an item of the owner.
-async fn lend(shop: &Shop) -> [Delivery; 2] {
+/// Of the two slots of tenant 0, one is guaranteed to `team=o`.
+async fn share(shop: &Shop) {
     shop.run(CreateRule { name: "tenant".into(), key_values: key_values("tenant=t0"), ..global(Limit::At(2)) }).await;
     let (rule, name) = (Selector::Name("tenant".into()), "own".into());
     shop.run(CreateOverride {
@@ -25,6 +26,11 @@ async fn lend(shop: &Shop) -> [Delivery; 2] {
         anchor: None,
     })
     .await;
+}
+
+/// Two borrowers fill the limit, more wait, and so does an item of the owner.
+async fn lend(shop: &Shop) -> [Delivery; 2] {
+    share(shop).await;
     shop.run(enqueue((1..5).map(|number| (0, number)))).await;
     let running = [take(shop).await, take(shop).await];
     let mut own = enqueue([(0, 9)]);
@@ -67,4 +73,21 @@ fn an_owner_that_lacks_a_loan_preempts_once() {
             take(shop).await.key_values.get("team").is_some()
         });
     }
+}
+
+#[test]
+fn an_owner_that_a_full_global_limit_blocks_keeps_nothing_of_its_share() {
+    catches(&[], || async {
+        let (_cluster, shop) = &partitioned(1, 1).await;
+        shop.change(isolate(0)).await;
+        share(shop).await;
+        shop.run(global(Limit::At(1))).await;
+        shop.run(hold(1, 5_000)).await;
+        let hold_of = |keys, wait_ms| shop.try_run(Increment { key_values: key_values(keys), ..hold(0, wait_ms) });
+        let borrowers = async {
+            sleep_ms(2_000).await;
+            hold_of("tenant=t0", 0).await.is_ok() && hold_of("tenant=t0", 0).await.is_ok()
+        };
+        join(hold_of("tenant=t0 team=o pool=all", 10_000), borrowers).await.1
+    });
 }
