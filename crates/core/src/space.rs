@@ -279,6 +279,7 @@ impl Space {
             Timer::CallerAway(slot) => self.stays_away(slot.row()),
             Timer::Starts(slot) => self.limiter.starts_due(slot.row(), &mut self.cx),
             Timer::Reclaimed(slot) => self.limiter.reclaimed_lapsed(slot.row(), &mut self.cx),
+            Timer::Keeping(slot) => self.limiter.keeping_lapsed(slot.row(), &mut self.cx),
             Timer::FairKey(slot) => self.queues.check_fair_key(slot.row(), &mut self.cx),
             Timer::ResultWait(slot) => self.queues.result_wait_expired(slot.row(), &mut self.cx),
             Timer::PauseEnd(slot) => self.queues.end_due_pause(slot.row(), &mut self.limiter, &mut self.cx),

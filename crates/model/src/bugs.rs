@@ -286,6 +286,8 @@ pub enum Bug {
     ReservesWhileBlocked,
     /// Queue: capacity that has added up for an item goes to others while its worker reconnects.
     AbsentWorkerLosesTurn,
+    /// Limiter: a waiter keeps its other limits for good, although the work in its way needs one of them to end.
+    ReservationDeadlocks,
 }
 
 impl Bug {

@@ -157,6 +157,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::SlowPollsReserveAgain
         | Bug::ItemLosesPosition
         | Bug::ReservesWhileBlocked
+        | Bug::ReservationDeadlocks
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

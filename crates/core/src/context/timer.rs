@@ -50,6 +50,8 @@ pub(crate) enum Timer {
     Claims,
     /// The owners of shares have not come for the capacity that borrowers have given back.
     Reclaimed(Slot<tag::LimitLine>),
+    /// A waiter has kept its other limits for long enough.
+    Keeping(Slot<tag::IncrementWaiter>),
 }
 
 impl Timer {

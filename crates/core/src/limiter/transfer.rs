@@ -300,7 +300,9 @@ impl Limiter {
             cx.links.add(id, within);
         }
         let is_blocked = self.first_blocking(&self.target_of_waiter(&waiter, cx.now_ms), id).is_some();
-        self.waiters_by_age.insert(id, self.waiters.insert(Waiter { id, lines: None, ..waiter }));
+        // Limits have other slots here.
+        let waiter = Waiter { id, lines: None, waits: Vec::new(), keeps_until_ms: None, ..waiter };
+        self.waiters_by_age.insert(id, self.waiters.insert(waiter));
         // Otherwise, it is granted when its caller is back.
         if is_blocked && cx.callers.is_in_line(id) {
             self.join_lines(slot, cx);

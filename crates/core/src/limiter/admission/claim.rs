@@ -89,7 +89,7 @@ impl Limiter {
             windows = self.note_start(counter, demand, true, cx);
         }
         if let Some((_, slot)) = waiter {
-            self.remove_waiter(slot);
+            self.remove_waiter(slot, cx);
         }
         // The counter may have left some buckets, and the waiter its wait queues: others may have capacity now.
         self.serve_due(Vec::new(), cx);
@@ -196,7 +196,7 @@ impl Limiter {
         let Some(slot) = self.waiters.slot(&waiter) else { return };
         self.unanswered_claims.remove(&waiter);
         self.leave_lines(slot);
-        self.remove_waiter(slot);
+        self.remove_waiter(slot, cx);
         self.serve_due(Vec::new(), cx);
     }
 

@@ -11,11 +11,15 @@
 //! | waits for borrowers, who are preempted only while its other limits have capacity | after [`limits::OVERTAKING_MAX`] have overtaken it |
 //!
 //! Before [`Feature::BestItemFirst`], the last line holds for all.
+//!
+//! **No deadlock.** The work in its way may need one of the kept limits to end. So while it waits for a concurrency limit, it keeps them only a little
+//! longer than its earlier waits there have taken, and then yields until its next turn. That time grows until it outlasts the jobs under that limit.
 
 use willow_model::bugs::{self, Bug};
 
 use crate::{
     Context, Feature, WaiterId,
+    context::timer::Timer,
     limiter::{
         Demand, Limiter,
         state::{
@@ -33,6 +37,8 @@ const WINDOW_TURNS: usize = 3;
 
 /// With one, most requests of a busy tenant would keep a shared limit idle for the length of a job.
 const TURNS_TO_KEEP: u8 = 2;
+/// It keeps them for one and a half times its longest wait, and this.
+const KEEP_MIN_MS: u64 = 1000;
 
 /// What a waiter has under a limit while another one blocks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +50,14 @@ pub(super) enum Position {
 }
 
 impl Waiter {
+    pub(super) fn stop_keeping(&mut self, now_ms: u64) {
+        self.keeps_until_ms = None;
+        if let Some(wait) = self.waits.last_mut() {
+            // It may have caused the delay itself, so only what comes from now on makes its longest wait longer.
+            (wait.keeps_others, wait.since_ms) = (false, now_ms.saturating_sub(wait.longest_ms));
+        }
+    }
+
     /// Also if it insists on a window.
     fn starves(&self) -> bool {
         self.starves_since_ms.is_some() || self.unused_windows_ms.iter().any(|ms| self.insists_on(*ms))
@@ -56,16 +70,28 @@ impl Waiter {
 
 impl Limiter {
     /// A waiter that is in no wait queue is about to wait for this limit.
-    pub(super) fn note_wait(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit) {
+    pub(super) fn note_wait(
+        &mut self,
+        slot: Slot<Waiter>,
+        target: &Target,
+        blocked_by: AppliedLimit,
+        cx: &mut Context,
+    ) {
         let has_moved = self.waiter(slot).waits.last().is_none_or(|last| last.limit != blocked_by.limit);
         if self.has_plain_wait_queues || target.limits.len() < 2 || !has_moved {
             return;
         }
         let (limit, came_first) = (blocked_by.limit, !self.is_behind(target, blocked_by, self.waiter(slot).id));
-        let Some(Waiter { waits, .. }) = self.waiters.get_mut(slot) else { return };
-        let unused_turns = waits.iter().find(|wait| wait.limit == limit).map_or(0, |wait| wait.unused_turns);
-        waits.retain(|wait| wait.limit != limit && target.limits.iter().any(|it| it.limit == wait.limit));
-        waits.push(LimitWait { limit, unused_turns, came_first });
+        let has_window = self.rule_set.terms(limit).limit.per_ms().is_some();
+        let Some(waiter) = self.waiters.get_mut(slot) else { return };
+        let before = waiter.waits.iter().find(|wait| wait.limit == limit);
+        let (unused_turns, longest_ms) = before.map_or((0, 0), |wait| (wait.unused_turns, wait.longest_ms));
+        let keeps_others = came_first && unused_turns >= TURNS_TO_KEEP - u8::from(waiter.starves());
+        waiter.waits.retain(|wait| wait.limit != limit && target.limits.iter().any(|it| it.limit == wait.limit));
+        waiter.waits.push(LimitWait { limit, unused_turns, came_first, keeps_others, since_ms: cx.now_ms, longest_ms });
+        let lasts = keeps_others && !has_window && !bugs::is_on(Bug::ReservationDeadlocks);
+        let until_ms = lasts.then(|| cx.after(longest_ms.saturating_add(longest_ms / 2 + KEEP_MIN_MS)));
+        cx.timers.reset(Timer::Keeping(slot.tag()), std::mem::replace(&mut waiter.keeps_until_ms, until_ms), until_ms);
     }
 
     /// Its positions under all other limits that can deny it.
@@ -76,10 +102,7 @@ impl Limiter {
         blocked_by: AppliedLimit,
     ) -> Vec<(AppliedLimit, Position)> {
         let waiter = self.waiter(slot);
-        let needed = TURNS_TO_KEEP - u8::from(waiter.starves());
-        let has_come_back =
-            waiter.waits.last().is_some_and(|it| it.limit == blocked_by.limit && it.unused_turns >= needed)
-                && !self.is_behind(target, blocked_by, waiter.id);
+        let has_come_back = waiter.waits.last().is_some_and(|wait| wait.limit == blocked_by.limit && wait.keeps_others);
         let reclaims = self.can_reclaim(target, blocked_by);
         let counts = self.has_plain_wait_queues
             || reclaims && !bugs::is_on(Bug::OwnerWaitsForOneLimit)
@@ -114,6 +137,9 @@ impl Limiter {
         let present = self.waiters.get_mut(slot).and_then(|waiter| waiter.waits.last_mut());
         if let Some(wait) = present.filter(|wait| wait.limit == limit) {
             wait.unused_turns = wait.unused_turns.saturating_add(wait.came_first.into());
+            // Behind others, it has also waited for their jobs.
+            let waited_ms = if wait.came_first { cx.now_ms.saturating_sub(wait.since_ms) } else { 0 };
+            wait.longest_ms = wait.longest_ms.max(waited_ms);
         }
         if !cx.has(Feature::BestItemFirst) || bugs::is_on(Bug::LoansNeverMeet) {
             return;

@@ -167,8 +167,24 @@ impl Limiter {
     }
 
     fn wait_for(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit, cx: &mut Context) {
-        self.note_wait(slot, target, blocked_by);
+        self.note_wait(slot, target, blocked_by, cx);
         self.enter_lines(slot, target, blocked_by, cx);
+    }
+
+    /// See [`super::starving`]. It is not served here, because its caller may be away.
+    pub(crate) fn keeping_lapsed(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
+        let Some(waiter) = self.waiters.get_mut(slot) else { return };
+        waiter.stop_keeping(cx.now_ms);
+        let Some(limit) = waiter.lines.as_ref().filter(|lines| !lines.is_kept).map(|lines| lines.blocked_by) else {
+            return;
+        };
+        let target = self.target_of_waiter(self.waiter(slot), cx.now_ms);
+        cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
+        if let Some(blocked_by) = target.limits.iter().find(|applied| applied.limit == limit) {
+            self.leave_lines(slot);
+            self.enter_lines(slot, &target, *blocked_by, cx);
+            self.serve_due(Vec::new(), cx);
+        }
     }
 
     fn enter_lines(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit, cx: &mut Context) {
@@ -385,7 +401,7 @@ impl Limiter {
 
     /// Removes a waiting increment, which is in no wait queue any more, with its final answer.
     fn end_wait(&mut self, slot: Slot<Waiter>, reply: Reply, cx: &mut Context) {
-        let Some(waiter) = self.remove_waiter(slot) else { return };
+        let Some(waiter) = self.remove_waiter(slot, cx) else { return };
         if let WaiterKind::Increment { deadline_ms, .. } = waiter.kind {
             // While this very deadline is being fired, it is not set.
             if cx.timers.is_set(deadline_ms, Timer::IncrementWait(slot.tag())) {
@@ -395,8 +411,9 @@ impl Limiter {
         }
     }
 
-    pub(in crate::limiter) fn remove_waiter(&mut self, slot: Slot<Waiter>) -> Option<Waiter> {
+    pub(in crate::limiter) fn remove_waiter(&mut self, slot: Slot<Waiter>, cx: &mut Context) -> Option<Waiter> {
         let waiter = self.waiters.remove(slot)?;
+        cx.timers.reset(Timer::Keeping(slot.tag()), waiter.keeps_until_ms, None);
         self.waiters_by_age.remove(&waiter.id);
         Some(waiter)
     }
@@ -484,7 +501,8 @@ impl Limiter {
         }
         let slots: Vec<_> = self.waiters.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
-            let Waiter { id, key_values, kind, lines, .. } = self.waiter(slot).clone();
+            let Waiter { id, key_values, kind, lines, keeps_until_ms, .. } = self.waiter(slot).clone();
+            cx.timers.reset(Timer::Keeping(slot.tag()), None, keeps_until_ms);
             self.waiters_by_age.insert(id, slot);
             if let WaiterKind::Increment { deadline_ms, within, .. } = kind {
                 cx.links.add(id, &within);

@@ -354,6 +354,9 @@ pub(crate) struct Waiter {
     /// The limits that it has waited for, the latest last. Empty if it has only one.
     #[serde(rename = "+23 waits")]
     pub(in crate::limiter) waits: Vec<LimitWait>,
+    /// When it stops keeping its other limits, if it waits for a concurrency limit.
+    #[serde(rename = "+23 keeps_until_ms")]
+    pub(in crate::limiter) keeps_until_ms: Option<u64>,
 }
 
 /// How a waiter has fared under one of its limits.
@@ -364,6 +367,15 @@ pub(in crate::limiter) struct LimitWait {
     pub(in crate::limiter) unused_turns: u8,
     /// Whether its next turn counts. One that has queued behind others is moved back and forth whenever those are served.
     pub(in crate::limiter) came_first: bool,
+    /// Whether it keeps its other limits while it waits here.
+    #[serde(rename = "+23 keeps_others")]
+    pub(in crate::limiter) keeps_others: bool,
+    /// When its latest wait here has begun.
+    #[serde(rename = "+23 since_ms")]
+    pub(in crate::limiter) since_ms: u64,
+    /// The longest that it has taken the limit to have capacity.
+    #[serde(rename = "+23 longest_ms")]
+    pub(in crate::limiter) longest_ms: u64,
 }
 
 impl Waiter {
@@ -381,6 +393,7 @@ impl Waiter {
             starves_since_ms: None,
             unused_windows_ms: Vec::new(),
             waits: Vec::new(),
+            keeps_until_ms: None,
         }
     }
 

@@ -28,7 +28,7 @@ shift_fields! {
     HoldCharge { windows, at_ms: log_time, at }
     Waiter {
         id, key_values, amount: count, kind, lines: not_moved, costs, loans, starves_since_ms: log_time,
-        unused_windows_ms: duration, waits: not_moved,
+        unused_windows_ms: duration, waits: not_moved, keeps_until_ms: not_moved,
     }
 }
 

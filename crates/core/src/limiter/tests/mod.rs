@@ -70,6 +70,7 @@ impl World {
                 Timer::IncrementWait(slot) => self.limiter.wait_expired(slot.row(), &mut self.cx),
                 Timer::Starts(slot) => self.limiter.starts_due(slot.row(), &mut self.cx),
                 Timer::Reclaimed(slot) => self.limiter.reclaimed_lapsed(slot.row(), &mut self.cx),
+                Timer::Keeping(slot) => self.limiter.keeping_lapsed(slot.row(), &mut self.cx),
                 other => panic!("not a timer of the Limiter: {other:?}"),
             }
         }

@@ -24,6 +24,7 @@ const STEPS: u64 = 500;
 const COUNTED: u64 = 200;
 /// The most steps after that.
 const STEPS_TO_START: u64 = 600;
+const SECONDS: u64 = 1000;
 
 /// How the blocked work asks for capacity.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -188,7 +189,8 @@ fn failures(seeds: u64) -> impl Iterator<Item = String> {
 
 #[test]
 fn blocked_work_keeps_no_other_limit_idle_and_starts_in_the_end() {
-    let seeds = std::env::var("CONTENTION_SEEDS").map_or(60, |text| text.parse().expect("a number"));
+    let seeds =
+        std::env::var_os("CONTENTION_SEEDS").map_or(60, |text| text.to_string_lossy().parse().expect("a number"));
     let failures: Vec<_> = failures(seeds).collect();
     assert!(failures.is_empty(), "{} fail:\n{}", failures.len(), failures.join("\n"));
 }
@@ -199,4 +201,60 @@ fn failure_181_the_model_catches_a_reservation_beside_the_long_job() {
     let failure = failures(60).next();
     bugs::switch(None);
     assert!(failure.as_ref().is_some_and(|it| it.contains("starts under")), "{failure:?}");
+}
+
+/// The seconds until a hold under the limits `a` and `c` is granted, at most `SECONDS`. Holders of each limit follow each other without a gap,
+/// at different times. With `is_nested`, those of `a` need `c` for a moment to end.
+fn seconds_until_both(job_s: u64, is_nested: bool) -> u64 {
+    let mut bench = Bench::new(config());
+    bench.rule("a", "a=1", 1);
+    bench.rule("c", "c=1", 1);
+    let mut workers = Workers::new(bench, [request("a", &Order::Priority, HOUR_MS)]);
+    let hold = |keys, ttl_s: u64| {
+        let ((owner, within, costs), hold_ttl_ms) = (Default::default(), Some(ttl_s * 1000));
+        Increment { key_values: kv(keys), amount: 1, hold_ttl_ms, wait_ms: HOUR_MS, owner, within, costs }
+    };
+    workers.bench.try_enqueue(vec![item("a=1 kind=a", "a"); 100]);
+    workers.receive();
+    let both = workers.increment(hold("a=1 c=1", 1)).expect("an item runs");
+    let (mut ran_s, mut nested, mut other) = (0, None, None);
+    let is_granted = |second: &u64| {
+        workers.bench.logged.pass(1000);
+        workers.receive();
+        if !is_nested && *second > job_s / 2 && !other.is_some_and(|it| workers.is_waiting(it)) {
+            other = workers.increment(hold("c=1", job_s));
+        }
+        ran_s += 1;
+        if is_nested && ran_s == job_s {
+            nested = workers.increment(hold("c=1", 1));
+        }
+        if ran_s >= job_s && !nested.is_some_and(|it| workers.is_waiting(it)) && !workers.running.is_empty() {
+            let done = workers.running.remove(0);
+            workers.bench.ack(&done);
+            ran_s = 0;
+        }
+        workers.receive();
+        !workers.is_waiting(both)
+    };
+    let seconds = (0..SECONDS).find(is_granted).unwrap_or(SECONDS);
+    if !bugs::is_on(Bug::ReservationDeadlocks) {
+        check_replay_and_restore(&mut workers.bench.logged, job_s);
+    }
+    seconds
+}
+
+#[test]
+fn failure_183_a_running_item_gets_the_limit_that_a_hold_keeps_while_it_waits_for_that_item() {
+    let seconds = seconds_until_both(3, true);
+    assert!(seconds < 30, "{seconds}");
+    bugs::switch(Some(Bug::ReservationDeadlocks));
+    let seconds = seconds_until_both(3, true);
+    bugs::switch(None);
+    assert_eq!(seconds, SECONDS);
+}
+
+#[test]
+fn a_hold_keeps_one_limit_for_as_long_as_the_jobs_under_the_other_take() {
+    let seconds = seconds_until_both(100, false);
+    assert!((200..400).contains(&seconds), "{seconds}");
 }

@@ -431,8 +431,8 @@ fn holds_pass_a_reservation_whose_other_limit_waits_for_an_item_in_flight() {
         workers.receive();
     }
     assert_eq!(workers.running.iter().map(data).collect::<Vec<_>>(), ["api=true kind=api"]);
-    for number in 0..200 {
-        if number == 150 {
+    for number in 0..6 {
+        if number == 3 {
             // The reservation blocks this item, whose own claim then stands ahead of the holds.
             workers.bench.try_enqueue(vec![item("pool=db kind=db", "behind")]);
             workers.increment(hold.clone());
