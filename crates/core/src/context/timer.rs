@@ -50,7 +50,7 @@ pub(crate) enum Timer {
     Claims,
     /// The owners of shares have not come for the capacity that borrowers have given back.
     Reclaimed(Slot<tag::LimitLine>),
-    /// A waiter has kept its other limits for long enough.
+    /// What a waiter has reserved under its other limits times out.
     Keeping(Slot<tag::IncrementWaiter>),
 }
 

@@ -1,7 +1,7 @@
 //! When a waiter keeps the capacity of its other limits, while it waits for one.
 //!
 //! Nobody knows how long the work in its way will run, and what is kept is idle for that long. So it yields until it has *come back* to the
-//! limit that blocks it: that limit has had capacity for it, which it has lost while it waited for another. Nothing changes while it stands still.
+//! limit that blocks it: that limit has had capacity for it, which it has lost while it waited for another.
 //!
 //! | The waiter | Keeps the others |
 //! |---|---|
@@ -14,6 +14,7 @@
 //!
 //! **No deadlock.** The work in its way may need one of the kept limits to end. So while it waits for a concurrency limit, it keeps them only a little
 //! longer than its earlier waits there have taken, and then yields until its next turn. That time grows until it outlasts the jobs under that limit.
+//! What the owner of a share reserves to reclaim its guarantee has no such timeout.
 
 use willow_model::bugs::{self, Bug};
 
@@ -35,9 +36,9 @@ use crate::{
 /// To insist can keep other limits idle for as long as the window, so it must have had the capacity this often.
 const WINDOW_TURNS: usize = 3;
 
-/// With one, most requests of a busy tenant would keep a shared limit idle for the length of a job.
+/// The unused turns after which a waiter reserves its other limits. With one, most requests of a busy tenant would keep a shared limit idle for the length of a job.
 const TURNS_TO_KEEP: u8 = 2;
-/// It keeps them for one and a half times its longest wait, and this.
+/// Such a reservation times out after this, plus 1.5 times its longest wait.
 const KEEP_MIN_MS: u64 = 1000;
 
 /// What a waiter has under a limit while another one blocks it.

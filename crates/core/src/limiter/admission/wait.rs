@@ -1,7 +1,7 @@
 //! Waiting for capacity: who waits in which wait queue, and who may go first.
 //!
-//! A request may need capacity in several buckets. It stands in the wait queue of each. One bucket blocks it: the first that has
-//! no capacity for it. No younger request gets capacity there, not even for a smaller amount. In its other wait queues, it *yields*: the
+//! A request may need capacity in several buckets. It stands in the wait queue of each. One of those that have no capacity for it
+//! blocks it. No younger request gets capacity there, not even for a smaller amount. In its other wait queues, it *yields*: the
 //! bucket that blocks it may stay full for hours. Only when it has [come back](super::starving) to that bucket is capacity kept in the others.
 //!
 //! ```text
@@ -171,7 +171,7 @@ impl Limiter {
         self.enter_lines(slot, target, blocked_by, cx);
     }
 
-    /// See [`super::starving`]. It is not served here, because its caller may be away.
+    /// The [reservation](super::starving) of a waiter has timed out. It is not served here, because its caller may be away.
     pub(crate) fn keeping_lapsed(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
         let Some(waiter) = self.waiters.get_mut(slot) else { return };
         waiter.stop_keeping(cx.now_ms);

@@ -24,7 +24,8 @@ use crate::{
     types::dequeue::Dequeue,
 };
 
-/// The most groups of consumers that are compared with a channel, and the most channels that are compared with a request.
+/// The most groups of consumers that are compared with a channel, the most channels that are compared with a request, and the most
+/// channels in a row that nobody wants.
 pub(super) const COMPARED_MAX: usize = 256;
 /// For a list of so many channels, it is cheaper to ask who wants each than to search for each group.
 const SHORT_LIST: usize = 16;
