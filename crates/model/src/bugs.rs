@@ -288,6 +288,10 @@ pub enum Bug {
     AbsentWorkerLosesTurn,
     /// Limiter: a waiter keeps its other limits for good, although the work in its way needs one of them to end.
     ReservationDeadlocks,
+    /// Queue: an item loses ten long windows before it reserves.
+    WholeWindowsLost,
+    /// Partitions: one that asks later takes the capacity which has added up for a heavy item.
+    NewcomerTakesLoan,
 }
 
 impl Bug {

@@ -158,6 +158,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::ItemLosesPosition
         | Bug::ReservesWhileBlocked
         | Bug::ReservationDeadlocks
+        | Bug::WholeWindowsLost
+        | Bug::NewcomerTakesLoan
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

@@ -4,7 +4,10 @@ pub(crate) mod check;
 pub(crate) mod flow;
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Holding, Id, KeyValues, Revision};
+use willow_model::{
+    Holding, Id, KeyValues, Revision,
+    bugs::{self, Bug},
+};
 
 use self::flow::{AdaptiveView, FlowControl};
 use super::costs::{Costs, Unit};
@@ -64,6 +67,15 @@ pub enum Limit {
 }
 
 impl Limit {
+    /// Whether its capacity may come back so rarely that work should not lose it twice: after more than a minute.
+    pub(crate) fn has_long_window(&self) -> bool {
+        self.per_ms().is_some_and(Self::is_long_window)
+    }
+
+    pub(crate) fn is_long_window(window_ms: u64) -> bool {
+        window_ms > 60_000 && !bugs::is_on(Bug::WholeWindowsLost)
+    }
+
     /// The first version of the log that has such a limit.
     pub(crate) fn since(&self) -> LogVersion {
         let is_yearly = self.calendar() == Some(CalendarPeriod::Year);

@@ -27,6 +27,7 @@ mod other_contenders;
 mod picks;
 mod polls;
 mod preemption;
+mod quotas;
 pub(crate) mod random_model;
 mod reserved_items;
 mod search;

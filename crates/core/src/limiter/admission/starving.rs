@@ -7,6 +7,7 @@
 //! |---|---|
 //! | any | after two unused turns there, if it is the first in the wait queue |
 //! | has lost a loan to other partitions, and *starves*: the lender keeps its loans | after one |
+//! | has lost the capacity of a window of more than a minute | after one |
 //! | has lost the capacity of a window three times, and *insists* on it | after one, and there also the faster ones |
 //! | waits for borrowers, who are preempted only while its other limits have capacity | after [`limits::OVERTAKING_MAX`] have overtaken it |
 //!
@@ -22,7 +23,7 @@ use crate::{
     Context, Feature, WaiterId,
     context::timer::Timer,
     limiter::{
-        Demand, Limiter,
+        Demand, Limit, Limiter,
         state::{
             bucket::Bucket,
             rows::{LimitRef, LimitWait, LineRow, Waiter, WaiterKind},
@@ -59,9 +60,10 @@ impl Waiter {
         }
     }
 
-    /// Also if it insists on a window.
+    /// Also if it insists on a window, or has lost a long one.
     fn starves(&self) -> bool {
-        self.starves_since_ms.is_some() || self.unused_windows_ms.iter().any(|ms| self.insists_on(*ms))
+        self.starves_since_ms.is_some()
+            || self.unused_windows_ms.iter().any(|ms| self.insists_on(*ms) || Limit::is_long_window(*ms))
     }
 
     fn insists_on(&self, window_ms: u64) -> bool {
@@ -164,6 +166,12 @@ impl Limiter {
         let blocked_by = waiter.lines.as_ref().filter(|lines| !lines.is_kept)?.blocked_by;
         let target = self.target_of_waiter(waiter, now_ms);
         target.limits.iter().any(|it| it.limit == blocked_by && !self.allows(&target, *it, claim)).then_some(slot)
+    }
+
+    /// Whether all limits of a claim have [long windows](Limit::has_long_window).
+    pub(crate) fn needs_only_long_windows(&self, claim: WaiterId, now_ms: u64) -> bool {
+        let target = self.waiters.by_key(&claim).map(|waiter| self.target_of_waiter(waiter, now_ms));
+        target.is_some_and(|it| self.enforced(&it).all(|it| self.rule_set.terms(it.limit).limit.has_long_window()))
     }
 
     pub(super) fn insists_on(&self, waiter: WaiterId, limit: LimitRef) -> bool {

@@ -117,6 +117,12 @@ impl Limiter {
         Some(self.capacity_for_newcomers(self.known_bucket(bucket)?, now_ms))
     }
 
+    /// See [`crate::limiter::Limit::has_long_window`].
+    pub(crate) fn has_long_window(&self, bucket: BucketId) -> bool {
+        let limit = self.known_bucket(bucket).map(|slot| self.buckets.get(slot).limit);
+        !self.has_plain_wait_queues && limit.is_some_and(|it| self.rule_set.terms(it).limit.has_long_window())
+    }
+
     /// The queue has kept some watches that were reported. It hears of them again, now or when the bucket has capacity.
     pub(crate) fn report_again(&mut self, bucket: BucketId, cx: &mut Context) {
         self.serve_due(self.known_bucket(bucket).into_iter().collect(), cx);

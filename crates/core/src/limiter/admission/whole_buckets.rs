@@ -9,7 +9,7 @@ use super::{claim::Denied, fairness::NEWCOMER};
 use crate::{
     Context, WaiterId,
     limiter::{
-        BucketId, Demand, Limiter,
+        BucketId, Demand, Limit, Limiter,
         state::{
             bucket::{pairs, values_of, values_within},
             rows::LimitRef,
@@ -22,6 +22,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(crate) struct WholeBucket {
     pub(crate) id: BucketId,
+    pub(crate) limit: Limit,
     /// The bucket itself and those of its shares, each with the most for which it can reserve. More would never fit, or not beside what
     /// other shares use of their guarantees.
     pub(crate) parts: Arc<[(BucketId, u64)]>,
@@ -75,7 +76,14 @@ impl Limiter {
     pub(super) fn guaranteed_part(&self, target: &Target, applied: AppliedLimit) -> Option<WholeBucket> {
         let LimitRef::Override(share) = self.share_of(target, applied.limit)?.limit else { return None };
         let (id, guarantee) = (self.part_id(target, applied), self.rule_set.override_(share).guarantee?);
-        Some(WholeBucket { id, parts: [(id, guarantee)].into(), amount: applied.requested, is_guaranteed: false })
+        let limit = self.rule_set.terms(applied.limit).limit;
+        Some(WholeBucket {
+            id,
+            limit,
+            parts: [(id, guarantee)].into(),
+            amount: applied.requested,
+            is_guaranteed: false,
+        })
     }
 
     /// What would deny a claim, other than a lack of capacity for which it can reserve in one of the `shared` buckets.
@@ -174,7 +182,7 @@ impl Limiter {
         }
         let (terms, all) = (self.rule_set.terms(limit), used_of_guarantees.iter().map(|(_, used)| used).sum::<u128>());
         let parts = used_of_guarantees.into_iter().map(|(part, own)| (part, terms.headroom(all - own).max(1)));
-        WholeBucket { id, parts: parts.collect(), amount, is_guaranteed: false }
+        WholeBucket { id, limit: terms.limit, parts: parts.collect(), amount, is_guaranteed: false }
     }
 
     /// The buckets that the queue may have to watch for a request, one for each limit.

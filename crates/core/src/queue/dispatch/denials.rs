@@ -106,7 +106,7 @@ fn note_limit(
     let channel = queues.channel_row(slot);
     let weight_before = if let Some(BlockedBy::Limit { weight, .. }) = channel.blocked_by { weight } else { 1 };
     let before = awaited_by(channel).filter(|before| *before != now.0).map(|before| (before, weight_before));
-    if !note_blocking_limit(queues, slot, now.0) {
+    if !note_blocking_limit(queues, slot, now.0, limiter) {
         return;
     }
     if before.is_some_and(|before| follows_alike(queues, (slot, [before, now]), picker, limiter, cx)) {

@@ -118,7 +118,7 @@ fn reserve_for_denied(
                 note_poll(queues, *earlier, limiter, cx.now_ms);
             }
             let has_lost_enough = earlier.is_some_and(|earlier| count_missed_poll(queues, *earlier, slot, cx.now_ms));
-            let is_at_once = has_lost_enough || is_first && channel.is_passed_by_lighter();
+            let is_at_once = has_lost_enough || is_first && channel.reserves_at_once(&bucket);
             lose_turn(queues, (slot, &bucket), is_at_once, picker, limiter, cx);
         }
     }

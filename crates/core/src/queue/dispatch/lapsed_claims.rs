@@ -79,13 +79,15 @@ fn check_claim(
         let has_stayed_away = is_unwanted && was_unwanted && is_polled(queues, slot);
         // Under a global limit, the capacity may have been idle for it without ever arriving here.
         let is_borrowed = awaited_by(queues.channel_row(slot)).is_some_and(|bucket| limiter.is_borrowed(bucket));
+        // A poll may try the channel only once in each window, and seconds of a long one are no loss.
+        let is_forgiven = claim_of(queues, slot).is_some_and(|claim| limiter.needs_only_long_windows(claim, cx.now_ms));
         let lapses = queues.channel_row(slot).limit_history.as_ref().map_or(0, |history| history.lapses);
         lapse(queues, slot, limiter, cx);
         let was_idle = is_kept || has_stayed_away && is_borrowed && !bugs::is_on(Bug::SlowPollsReserveAgain);
         if has_stayed_away {
             queues.waiting_claims.update(&mut queues.channels, slot, |it| note_absence(it, was_idle, cx.now_ms));
         }
-        if was_idle {
+        if was_idle && !is_forgiven {
             queues.waiting_claims.update(&mut queues.channels, slot, |it| {
                 (it.is_unwanted, it.ignored_polls) = (false, LIMIT_CHANGES_MIN << lapses);
                 it.lapses = (lapses + 1).min(DOUBLINGS_MAX);

@@ -6,7 +6,7 @@
 //!  polls are denied it ten times, or once if that work was lighter ──► its claim joins the wait queue
 //!  the claim of a polled channel is ready                          ──► the Limiter keeps its capacity for the next poll
 //! ```
-//! Within the guarantee of a share, no work has to pass it. If no poll comes in time, the claim [lapses](super::lapsed_claims), and at least the next ten are ignored.
+//! Under a window of more than a minute, once is always enough. Within the guarantee of a share, no work has to pass it. If no poll comes in time, the claim [lapses](super::lapsed_claims), and at least the next ten are ignored.
 //! Otherwise, a slow worker would keep the capacity idle after each of its polls, and never get it. [`super::regular_polls`] does the same for many slow workers.
 
 use std::cell::{Cell, LazyCell};
@@ -17,7 +17,8 @@ use willow_model::{
 };
 
 use super::{
-    channel_order::ChannelOrder,
+    blocked_lists::awaited_by,
+    channel_order::{ChannelOrder, Rank},
     picker::{Picker, may_take, wants},
     regular_polls::{is_trusted, polls_for},
     sides::{COMPARED_MAX, is_served, rank_of, takers_of},
@@ -26,7 +27,7 @@ use super::{
 use crate::{
     Context, WaiterId,
     context::work::Work,
-    limiter::Limiter,
+    limiter::{Limiter, WholeBucket},
     paging::draw::mix,
     queue::{
         Queues,
@@ -85,8 +86,7 @@ fn passed_from(
     };
     let skipped = Cell::new(0);
     let ahead = |(queue, set)| {
-        let ranked = item.filter(|(_, picker)| queue == picker.queue && picker.dequeue.is_ranked());
-        let before = ranked.and_then(|(slot, _)| rank_of(queues, slot));
+        let before = item.and_then(|item| rank_to_beat(queues, queue, item));
         let order = if before.is_some() { ChannelOrder::Priority } else { ChannelOrder::Oldest };
         let set = queues.state(queue).pools.blocked_set(set)?;
         let count = if is_drawn { set.in_order(order).take(DRAWN_FROM).count() } else { 0 };
@@ -95,8 +95,41 @@ fn passed_from(
         let channels = set.in_order(order).skip(first).take(LOOKED_AT);
         Some(channels.take_while(move |other| before.is_none() || rank_of(queues, *other) < before).enumerate())
     };
-    let mut others: Vec<_> = parts.iter().flat_map(of_part).take(LOOKED_AT).filter_map(ahead).flatten().collect();
-    cx.work.spend(others.len() + skipped.get() / LOOKED_AT);
+    let others: Vec<_> = parts.iter().flat_map(of_part).take(LOOKED_AT).filter_map(ahead).flatten().collect();
+    cx.work.spend(skipped.get() / LOOKED_AT);
+    oldest_unwanted(queues, others, item, if is_drawn { LOOKED_AT } else { 1 }, cx)
+}
+
+/// The same of the channels that a long window has released. All its capacity may be gone before a poll has tried them, and then nothing
+/// passes them until the next window.
+pub(super) fn passed_released(
+    queues: &Queues,
+    bucket: &WholeBucket,
+    item: (Slot<Channel>, &Picker<'_>),
+    cx: &mut Context,
+) -> Vec<Slot<Channel>> {
+    let parts = bucket.parts.iter().filter(|_| bucket.limit.has_long_window());
+    let released = parts.flat_map(|(part, _)| queues.waiting_claims.released(*part, Slot::MIN)).take(COMPARED_MAX);
+    let ahead = released.filter(|(queue, other)| {
+        rank_to_beat(queues, *queue, item).is_none_or(|rank| rank_of(queues, *other) < Some(rank))
+    });
+    oldest_unwanted(queues, ahead.map(|(_, other)| (0, other)).collect(), Some(item), 1, cx)
+}
+
+/// The rank of an item that is about to start, if priorities decide between it and the channels of this queue.
+fn rank_to_beat(queues: &Queues, queue: Slot<QueueRow>, (slot, picker): (Slot<Channel>, &Picker<'_>)) -> Option<Rank> {
+    rank_of(queues, slot).filter(|_| queue == picker.queue && picker.dequeue.is_ranked())
+}
+
+/// The first of these channels, by their position in a set and their age, that neither a waiting worker wants nor the consumer of `item`.
+fn oldest_unwanted(
+    queues: &Queues,
+    mut others: Vec<(usize, Slot<Channel>)>,
+    item: Option<(Slot<Channel>, &Picker<'_>)>,
+    most: usize,
+    cx: &mut Context,
+) -> Vec<Slot<Channel>> {
+    cx.work.spend(others.len());
     others.retain(|(_, other)| {
         item.is_none_or(|(_, picker)| !wants(&queues.channels, queues.state(picker.queue), picker, *other))
     });
@@ -105,12 +138,12 @@ fn passed_from(
     let others = others.into_iter().map(|(_, other)| other).take(LOOKED_AT);
     let others = others
         .filter(|other| entry_without_claim(queues, *other, cx).is_some() && !has_waiting_worker(queues, *other, cx));
-    others.take(if is_drawn { LOOKED_AT } else { 1 }).collect()
+    others.take(most).collect()
 }
 
 /// Lets the next poll that wants a channel try it, because work of this amount has passed it.
 pub(super) fn show_to_polls(queues: &mut Queues, slot: Slot<Channel>, amount: u64, limiter: &mut Limiter) {
-    if let Some(BlockedBy::Limit { bucket, .. }) = queues.channel_row(slot).blocked_by {
+    if let Some(bucket) = awaited_by(queues.channel_row(slot)) {
         queues
             .waiting_claims
             .update(&mut queues.channels, slot, |it| (it.bucket, it.passed_by) = (bucket, Some(amount)));

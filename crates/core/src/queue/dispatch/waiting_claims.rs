@@ -363,8 +363,8 @@ pub(super) fn note_denial(queues: &mut Queues, slot: Slot<Channel>, demand: &Dem
 }
 
 /// A consumer wants the channel, but this limit blocks it. True if its claim must wait in the wait queue from now on, because again and
-/// again it was another limit before, or its claim has lapsed.
-pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, bucket: Id) -> bool {
+/// again it was another limit before, it has lost a long window meanwhile, or its claim has lapsed.
+pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, bucket: Id, limiter: &Limiter) -> bool {
     let channel = queues.channel_row(slot);
     let history = channel.limit_history.as_deref().copied();
     let before = match channel.blocked_by {
@@ -375,10 +375,13 @@ pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, buck
     if !is_waiting && history.is_some_and(|history| history.is_unwanted) {
         return !queues.waiting_claims.is_full();
     }
-    !is_waiting
-        && before.is_some_and(|before| before != bucket)
-        && count_change(queues, slot, bucket)
-        && !queues.waiting_claims.is_full()
+    if is_waiting || before.is_none_or(|before| before == bucket) {
+        return false;
+    }
+    if history.is_some_and(|history| history.changes > 0) && limiter.has_long_window(bucket) {
+        queues.waiting_claims.update(&mut queues.channels, slot, |it| it.changes = it.changes.max(LIMIT_CHANGES_MIN));
+    }
+    count_change(queues, slot, bucket) && !queues.waiting_claims.is_full()
 }
 
 /// Another item has started in the turn of a channel that waits for this bucket. True if its claim must wait in the wait queue from now on.

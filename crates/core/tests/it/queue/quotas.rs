@@ -1,0 +1,83 @@
+//! A calendar quota is used up at the start of each period, before any poll comes. So each lost turn costs a whole period.
+
+use willow_core::{
+    limiter::{CalendarPeriod, Limit},
+    queue::Order,
+};
+use willow_model::bugs::{self, Bug};
+
+use super::{
+    contention::{Workers, orders},
+    polls::request,
+};
+use crate::support::{
+    check_replay_and_restore,
+    queue::{Bench, config, item, with},
+};
+
+const HOUR_MS: u64 = 3_600_000;
+const POLL_EVERY_MS: u64 = 9_000;
+
+/// The quota of this hour is spent, and an item of this weight waits.
+fn spent_quota(weight: u32) -> Bench {
+    let mut bench = Bench::new(config());
+    bench.rule_with("quota", "api=true", Limit::each(CalendarPeriod::Hour, Some(10)));
+    bench.enqueue(with(item("api=true kind=first", "first"), |it| it.weight = Some(10)));
+    bench.take(request("first", &Order::Priority, 0));
+    bench.enqueue(with(item("api=true kind=polled", "polled"), |it| it.weight = Some(weight)));
+    bench
+}
+
+/// The period in which the polled item starts, beside workers that wait for light items. Its worker misses the start of this period.
+fn period_of_start(weight: u32, order: &Order, missed: Option<u64>) -> Option<u64> {
+    let mut bench = spent_quota(weight);
+    let first = bench.logged.now_ms / HOUR_MS;
+    bench.try_enqueue(vec![item("api=true kind=light", "light"); 100]);
+    let mut workers =
+        Workers::new(bench, [request("light", order, 24 * HOUR_MS), request("light", order, 24 * HOUR_MS)]);
+    loop {
+        let now_ms = workers.bench.logged.now_ms;
+        let period = Some(now_ms / HOUR_MS - first).filter(|period| *period < 5)?;
+        let is_away = Some(period) == missed && now_ms % HOUR_MS < 60_000;
+        if !is_away && !workers.bench.take(request("polled", order, 0)).is_empty() {
+            check_replay_and_restore(&mut workers.bench.logged, period);
+            return Some(period);
+        }
+        workers.bench.logged.pass(POLL_EVERY_MS);
+        workers.receive();
+    }
+}
+
+#[test]
+fn failure_184_a_polled_item_loses_only_one_period() {
+    for (order, weight) in orders().into_iter().zip([8, 1].into_iter().cycle()) {
+        assert_eq!(period_of_start(weight, &order, None), Some(2), "{order:?}, weight {weight}");
+    }
+    bugs::switch(Some(Bug::WholeWindowsLost));
+    let periods = [8, 1].map(|weight| period_of_start(weight, &Order::Priority, None));
+    bugs::switch(None);
+    assert_eq!(periods, [None, None]);
+}
+
+#[test]
+fn a_worker_that_misses_its_capacity_loses_only_that_period() {
+    assert_eq!(period_of_start(8, &Order::Priority, Some(2)), Some(3));
+}
+
+#[test]
+fn polls_that_use_up_the_quota_themselves_reserve_nothing_ahead_of_an_urgent_item() {
+    let mut bench = spent_quota(10);
+    bench.enqueue(with(item("api=true kind=polled n=2", "second"), |it| it.weight = Some(10)));
+    let poll = request("polled", &Order::Priority, 0);
+    let polls_for_an_hour = |bench: &mut Bench| {
+        let mut started = Vec::new();
+        for _ in 0..HOUR_MS / POLL_EVERY_MS {
+            bench.logged.pass(POLL_EVERY_MS);
+            started.extend(bench.take(poll.clone()).iter().map(|delivery| delivery.priority));
+        }
+        started
+    };
+    assert_eq!(polls_for_an_hour(&mut bench), [0]);
+    bench.enqueue(with(item("api=true kind=polled n=3", "urgent"), |it| it.priority = Some(5)));
+    assert_eq!(polls_for_an_hour(&mut bench), [5]);
+}
