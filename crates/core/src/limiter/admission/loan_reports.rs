@@ -118,6 +118,9 @@ pub struct BucketUsage {
     /// Whether `need` is only that of heavy items which lack another loan, too. That limit may block them for long.
     #[serde(rename = "+23 lacks_other_loan")]
     pub lacks_other_loan: bool,
+    /// Whether the limit has a window of more than a minute.
+    #[serde(rename = "+23 has_long_window")]
+    pub has_long_window: bool,
 }
 
 /// A waiter that has lost a loan while it waited for another limit.
@@ -198,6 +201,7 @@ impl Limiter {
             lacks_other_loan: has_details
                 && matches!(awaited, Some((2.., true)))
                 && slot.is_some_and(|slot| self.lacks_other_loan(slot, now_ms, has_worker)),
+            has_long_window: has_details && self.rule_set.terms(limit).limit.has_long_window(),
             limit: self.rule_set.terms(limit).headroom(0),
             used,
             loan,

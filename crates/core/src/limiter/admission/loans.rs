@@ -130,9 +130,9 @@ pub struct LoanTerms {
     /// Whether other partitions have passed the items that wait here, because no worker waits for them, or should do so: see
     /// [`crate::limiter::BucketUsage::lacks_other_loan`].
     pub is_passed: bool,
-    /// Whether capacity adds up for a large need here. The partition stores this, so that a new lender continues with it.
-    #[serde(rename = "+23 has_turn")]
-    pub has_turn: bool,
+    /// Its position among the partitions that are served in FIFO order. The partition stores it, so that it outlasts the lender and the loan.
+    #[serde(rename = "+23 position")]
+    pub position: Option<u64>,
 }
 
 /// A restriction of a loan.
@@ -237,7 +237,8 @@ impl Limiter {
     }
 
     pub(super) fn loan_terms(&self, bucket: &GlobalBucket) -> LoanTerms {
-        self.valid_loan(bucket).map(|loan| loan.terms).unwrap_or_default()
+        let position = self.loans.by_key(bucket).and_then(|loan| loan.terms.position);
+        LoanTerms { position, ..self.valid_loan(bucket).map(|loan| loan.terms).unwrap_or_default() }
     }
 
     /// See [`LoanTerms::protected`].
@@ -331,7 +332,7 @@ impl Limiter {
             if amount > 0 {
                 self.loan_requests.slot(&bucket).and_then(|served| self.loan_requests.remove(served));
             }
-            if amount > 0 || terms.has_turn {
+            if amount > 0 || terms.position.is_some() {
                 self.loans.insert(Loan { bucket, amount, generation, terms: LoanTerms { is_passed: false, ..terms } });
             }
         }

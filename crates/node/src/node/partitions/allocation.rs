@@ -5,6 +5,9 @@
 //! Free capacity is held back only for a need that has a waiter, and that can be met without the partitions that are unavailable.
 //! While an item waits for running ones to end, only other items are held back, because those that run may need holds.
 //!
+//! A partition that has to wait gets a *position* if it cannot afford to lose its turn: it is next and needs more than one, or the limit has a
+//! long window. Those are served first, in FIFO order.
+//!
 //! Two reservations outlast a recall: what a partition keeps for a poll, and what a starving waiter needs while it waits for another
 //! bucket. Starving waiters go first, in the same order in all buckets, so the oldest gets all its loans.
 
@@ -20,7 +23,9 @@ use willow_model::bugs::{self, Bug};
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Borrower {
     pub(super) usage: BucketUsage,
-    /// Partitions are served in this order.
+    /// See [`LoanTerms::position`].
+    pub(super) position: Option<u64>,
+    /// Partitions without one are served in this order.
     pub(super) turn_ms: u64,
     /// The same while only increments are served.
     pub(super) increments_turn_ms: u64,
@@ -50,25 +55,33 @@ impl Loan {
     }
 }
 
+/// Whether the loan of a partition passes from one job to the next without the lender.
+pub(super) fn serves_itself(usage: &BucketUsage) -> bool {
+    usage.terms.only_for.is_none() && usage.need <= usage.loan
+}
+
 /// The new loan of each borrower. Recalled capacity is lent only in a later round, when a report shows that it is unused.
 pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
     let mut round = Round::new(borrowers);
     let mut requests = Vec::new();
-    for (at, Borrower { usage, turn_ms, .. }) in borrowers.iter().enumerate() {
+    for (at, &Borrower { usage, position, turn_ms, .. }) in borrowers.iter().enumerate() {
         let starving = usage.starving_elsewhere();
-        let turn = usage
-            .starving
-            .filter(|_| starving.is_none())
-            .map_or(Turn::Ordinary(*turn_ms), |it| Turn::Starving(it.since_ms));
+        let turn = match (usage.starving.filter(|_| starving.is_none()), position) {
+            (Some(waiter), _) => Turn::Starving(waiter.since_ms),
+            (None, Some(position)) if usage.kept == 0 && !bugs::is_on(Bug::NewcomerTakesLoan) => {
+                Turn::Waiting(position, turn_ms)
+            }
+            (None, _) => Turn::Ordinary(turn_ms),
+        };
         requests.extend((usage.need > 0).then_some((turn, at, usage.need)));
         requests.extend(starving.map(|it| (Turn::Starving(it.since_ms), at, usage.kept.saturating_add(it.amount))));
     }
     requests.retain(|(.., need)| *need <= round.obtainable);
     requests.sort_unstable();
-    let held_back = requests.iter().enumerate().find(|(position, (turn, at, need))| {
+    let held_back = requests.iter().enumerate().find(|(done, (turn, at, need))| {
         let step = match turn {
             Turn::Starving(_) if borrowers[*at].usage.starving_elsewhere().is_some() => round.reserve(*at, *need),
-            _ => round.serve(*at, *need, requests.len() - position),
+            _ => round.serve(*at, *need, &requests[done + 1..]),
         };
         step.is_break()
     });
@@ -78,8 +91,12 @@ pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Turn {
     Starving(u64),
+    Waiting(u64, u64),
     Ordinary(u64),
 }
+
+/// The index of a borrower, and its need.
+type Request = (Turn, usize, u64);
 
 /// What a round has decided for one borrower.
 struct Part {
@@ -144,12 +161,15 @@ impl Round {
         }
     }
 
-    /// Serves the next request of a borrower. So many are `left`, with this one.
-    fn serve(&mut self, at: usize, need: u64, left: usize) -> ControlFlow<()> {
-        let (usage, lacking) = (self.parts[at].borrower.usage, self.parts[at].lacking(need));
-        if lacking <= self.free {
-            self.lend(at, lacking + (self.free - lacking) / (left as u64 + 1), None);
-            return Continue(());
+    /// Serves the next request of a borrower. It also gets a part of what the `later` ones leave.
+    fn serve(&mut self, at: usize, need: u64, later: &[Request]) -> ControlFlow<()> {
+        let (Borrower { usage, position, .. }, lacking) = (self.parts[at].borrower, self.parts[at].lacking(need));
+        if let Some(rest) = self.free.checked_sub(lacking) {
+            let needs = later.iter().map(|(_, other, need)| self.parts[*other].lacking(*need));
+            let rest = needs.fold(rest, |rest, lacking| rest.checked_sub(lacking).unwrap_or(rest));
+            self.lend(at, lacking + rest / (later.len() as u64 + 2), None);
+            // Only its next report shows whether it is the turn of a heavier item there.
+            return if usage.has_long_window && position.is_some() { Break(()) } else { Continue(()) };
         }
         if !usage.has_no_waiter && usage.waits_for_items(self.bound_by_items) {
             return self.serve_only_increments(at);
@@ -166,7 +186,12 @@ impl Round {
         if !reserves {
             return Continue(());
         }
-        self.parts[at].loan.terms.only_for.take_if(|it| *it == OnlyFor::Increments);
+        let own = &mut self.parts[at];
+        own.loan.terms.only_for.take_if(|it| *it == OnlyFor::Increments);
+        // With its old loan, it would get the next window without giving up its position.
+        if usage.has_long_window && !later.is_empty() && own.may_be_recalled() && serves_itself(&usage) {
+            own.loan = own.recalled();
+        }
         Break(())
     }
 
@@ -229,14 +254,19 @@ impl Round {
         parts.filter(move |(at, part)| *at != except && part.may_be_recalled()).map(|(_, part)| part)
     }
 
-    /// Also notes the borrower that is `next`, and whose items are passed for lack of a waiting worker: they get no loan, or lose one that they
+    /// Also notes positions, and whose items are passed for lack of a waiting worker: they get no loan, or lose one that they
     /// have not used. Items that hold others back although they lack another loan, too, are told the same, and then wait for that one first.
     fn into_loans(self, next: Option<usize>) -> Vec<Loan> {
         let has_lent = self.parts.iter().any(|part| part.is_served);
         let waiting = self.parts.iter().filter(|part| !part.is_served && part.borrower.usage.need > 0).count();
+        let last = self.parts.iter().filter_map(|part| part.borrower.position).max().unwrap_or(0);
         let loan_of = |(at, Part { borrower, mut loan, protected, is_served, .. })| {
             let usage = borrower.usage;
-            loan.terms.has_turn = next.map_or(usage.terms.has_turn, |next| next == at) && !is_served && usage.need > 1;
+            let keeps_position = usage.need > 0 && usage.has_long_window || usage.need > 1 && !serves_itself(&usage);
+            let position = borrower.position.or((usage.has_long_window || next == Some(at)).then_some(last + 1));
+            // What is kept for a poll must be lent again if the loan becomes void.
+            let for_poll = borrower.position.filter(|_| usage.kept > 0);
+            loan.terms.position = position.filter(|_| !is_served && keeps_position).or(for_poll);
             loan.terms.protected = protected;
             loan.terms.is_passed = has_lent && !is_served && usage.is_need_of_item && usage.has_no_waiter
                 || usage.lacks_other_loan && !is_served && waiting > 1

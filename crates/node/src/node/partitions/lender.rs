@@ -20,7 +20,7 @@ use willow_model::{
 };
 
 use super::{
-    allocation::{Borrower, Loan, allocate},
+    allocation::{Borrower, Loan, allocate, serves_itself},
     exchange::{Agreement, Order},
     router::{Result, Router, all, unexpected, whole},
 };
@@ -93,6 +93,8 @@ struct Grant {
     for_increments_ms: u64,
     /// When the partition was last told that its items are passed.
     passed_ms: u64,
+    /// The position at which the partition was served.
+    position: Option<u64>,
 }
 
 /// The result of an exchange.
@@ -225,7 +227,8 @@ impl Lender {
             borrower.waits_for_items_elsewhere =
                 borrower.usage.starving_elsewhere().is_some_and(|it| self.waits_for_items(account, it));
         }
-        for (account, loan) in self.accounts.iter_mut().zip(allocate(&borrowers)).filter(|(it, _)| it.is_current) {
+        let loans = allocate(&borrowers).into_iter().zip(&borrowers);
+        for (account, (loan, borrower)) in self.accounts.iter_mut().zip(loans).filter(|(it, _)| it.is_current) {
             let Some((usage, grant)) = account.buckets.get_mut(bucket).filter(|(it, _)| Loan::of(it) != loan) else {
                 continue;
             };
@@ -236,7 +239,7 @@ impl Lender {
                 Some(OnlyFor::Increments) if !is_same => (usage.increment_need, grant.for_increments_ms) = (0, now_ms),
                 None if loan.amount > usage.loan || meets_need => {
                     (usage.need, grant.at_ms, grant.is_unused) = (0, now_ms, true);
-                    grant.is_for_item = usage.is_need_of_item;
+                    (grant.is_for_item, grant.position) = (usage.is_need_of_item, borrower.position);
                 }
                 _ => {}
             }
@@ -317,17 +320,19 @@ impl Account {
             (false, false) => new_ms,
         };
         // Its turn lasts as long as its loan passes from one job to the next. Otherwise, it could stay first, and keep that loan for ever.
-        let serves_itself = usage.terms.only_for.is_none() && usage.need <= usage.loan;
-        let served_ms = if serves_itself { grant.at_ms.max(terms.now_ms.saturating_sub(turn_ms)) } else { grant.at_ms };
+        let served_ms =
+            if serves_itself(&usage) { grant.at_ms.max(terms.now_ms.saturating_sub(turn_ms)) } else { grant.at_ms };
         let part = (usage.used as f64 / usage.limit.max(1) as f64).min(1.0);
         let forgets = bugs::is_on(Bug::NewLenderHasNoTurns) || bugs::is_on(Bug::LenderForgetsTurns);
-        let has_earlier_turn = usage.terms.has_turn && served_ms == 0 && !forgets;
-        let turn_ms = 1 + served_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64;
+        // A light item has asked for the loan, but it is the turn of a heavy one.
+        let was_too_small = grant.is_unused && usage.loan > usage.used;
+        let position = usage.terms.position.or(grant.position.filter(|_| was_too_small));
         let lacks_other_loan = usage.lacks_other_loan && terms.now_ms >= grant.passed_ms + PASSED_AGAIN_MS;
         let usage = BucketUsage { lacks_other_loan, ..usage };
         (report.limits_defined == Some(terms.limits_defined)).then_some(Borrower {
             usage: if self.is_down { BucketUsage { need: 0, starving: None, ..usage } } else { usage },
-            turn_ms: if has_earlier_turn { 0 } else { turn_ms },
+            position: position.filter(|_| !forgets),
+            turn_ms: 1 + served_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64,
             increments_turn_ms: grant.for_increments_ms,
             is_protected: grant.at_ms > 0 && terms.now_ms < grant.at_ms + protected_ms,
             is_available: !self.is_down,

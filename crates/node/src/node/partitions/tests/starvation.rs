@@ -1,6 +1,8 @@
 //! Random loads under global limits. Work that is heavy, needs several limits, or has a worker that does not wait must start all the
 //! same, while other partitions take whatever becomes free.
 
+mod long_windows;
+
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime as _;
 use openraft_rt_sim::SimRuntime;
@@ -196,8 +198,8 @@ impl Run {
     }
 
     /// Never returns.
-    async fn rival(&self, pool: usize, number: u64) {
-        let Pool { rivals, tenant, job_ms, .. } = self.load.pools[pool];
+    async fn rival(&self, (pool, tenant): (usize, u32), number: u64) {
+        let Pool { rivals, job_ms, .. } = self.load.pools[pool];
         self.enqueue([format!("tenant=t{tenant} rival={pool} p{pool}=1")], self.load.pools[pool].rivals.weight()).await;
         let (own, job_ms) = ((pool, tenant), job_ms + number * job_ms / 7);
         loop {
@@ -218,7 +220,7 @@ impl Run {
     async fn rivals(&self) {
         let rivals = self.load.pools.iter().enumerate().flat_map(|(at, pool)| {
             let count = if pool.rivals == Rivals::ItemsWithHolds { LIMIT - 1 } else { LIMIT + 1 };
-            (0..count).map(move |number| self.rival(at, number.into()))
+            (0..count).map(move |number| self.rival((at, pool.tenant), number.into()))
         });
         join_all(rivals).await;
     }
@@ -272,6 +274,26 @@ impl Run {
         }
     }
 
+    async fn cause_event(&self, cluster: &mut Cluster, after_ms: u64) {
+        sleep_ms(if self.load.event == Some(Event::RulesChange) { 0 } else { after_ms }).await;
+        match self.load.event {
+            Some(Event::RulesChange) => loop {
+                let (name, key_values) = ("other".into(), key_values("other=1"));
+                self.shop.run(CreateRule { name, key_values, ..global(Limit::At(1)) }).await;
+                sleep_ms(700).await;
+                let rule = Selector::Name("other".into());
+                self.shop.run(DeleteRule { rule, if_match: None, successor: None }).await;
+                sleep_ms(700).await;
+            },
+            Some(Event::Move) => drop(self.shop.change(isolate(0)).await),
+            Some(Event::LenderCrashes) => {
+                let lender = cluster.leader(GroupId::DATA).unwrap();
+                crash(cluster, &self.shop, lender).await;
+            }
+            _ => {}
+        }
+    }
+
     /// How long the work has waited. The others must go on after its worker has left.
     async fn measure(&self) -> u128 {
         sleep_ms(2_000).await;
@@ -307,30 +329,10 @@ async fn begin(load: Load) -> (Cluster, Run) {
 /// `None` if the work starves.
 async fn waited_ms(load: Load, deadline_ms: u64) -> Option<u128> {
     let (mut cluster, run) = begin(load).await;
-    let event = async {
-        sleep_ms(if run.load.event == Some(Event::RulesChange) { 0 } else { 7_000 }).await;
-        match run.load.event {
-            Some(Event::RulesChange) => loop {
-                let (name, key_values) = ("other".into(), key_values("other=1"));
-                run.shop.run(CreateRule { name, key_values, ..global(Limit::At(1)) }).await;
-                sleep_ms(700).await;
-                run.shop
-                    .run(DeleteRule { rule: Selector::Name("other".into()), if_match: None, successor: None })
-                    .await;
-                sleep_ms(700).await;
-            },
-            Some(Event::Move) => drop(run.shop.change(isolate(0)).await),
-            Some(Event::LenderCrashes) => {
-                let lender = cluster.leader(GroupId::DATA).unwrap();
-                crash(&mut cluster, &run.shop, lender).await;
-            }
-            _ => {}
-        }
-    };
     tokio::select! {
         biased;
         waited_ms = run.measure() => Some(waited_ms),
-        _ = join(run.rivals(), event) => None,
+        _ = join(run.rivals(), run.cause_event(&mut cluster, 7_000)) => None,
         () = sleep_ms(deadline_ms) => None,
     }
 }
