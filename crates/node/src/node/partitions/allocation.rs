@@ -6,7 +6,8 @@
 //! While an item waits for running ones to end, only other items are held back, because those that run may need holds.
 //!
 //! A partition that has to wait gets a *position* if it cannot afford to lose its turn: it is next and needs more than one, or the limit has a
-//! long window. Those are served first, in FIFO order.
+//! window of more than a minute. Those are served first, in FIFO order. While a partition keeps capacity for a poll, its position is for
+//! that alone, and its other work takes ordinary turns.
 //!
 //! Two reservations outlast a recall: what a partition keeps for a poll, and what a starving waiter needs while it waits for another
 //! bucket. Starving waiters go first, in the same order in all buckets, so the oldest gets all its loans.
@@ -254,7 +255,7 @@ impl Round {
         parts.filter(move |(at, part)| *at != except && part.may_be_recalled()).map(|(_, part)| part)
     }
 
-    /// Also notes positions, and whose items are passed for lack of a waiting worker: they get no loan, or lose one that they
+    /// Also notes the positions, with a new one for the borrower that is `next`. Notes whose items are passed for lack of a waiting worker: they get no loan, or lose one that they
     /// have not used. Items that hold others back although they lack another loan, too, are told the same, and then wait for that one first.
     fn into_loans(self, next: Option<usize>) -> Vec<Loan> {
         let has_lent = self.parts.iter().any(|part| part.is_served);
@@ -263,7 +264,8 @@ impl Round {
         let loan_of = |(at, Part { borrower, mut loan, protected, is_served, .. })| {
             let usage = borrower.usage;
             let keeps_position = usage.need > 0 && usage.has_long_window || usage.need > 1 && !serves_itself(&usage);
-            let position = borrower.position.or((usage.has_long_window || next == Some(at)).then_some(last + 1));
+            let new_position = (usage.has_long_window || next == Some(at)).then_some(last + 1);
+            let position = borrower.position.or(new_position);
             // What is kept for a poll must be lent again if the loan becomes void.
             let for_poll = borrower.position.filter(|_| usage.kept > 0);
             loan.terms.position = position.filter(|_| !is_served && keeps_position).or(for_poll);

@@ -326,7 +326,7 @@ impl Account {
         let forgets = bugs::is_on(Bug::NewLenderHasNoTurns) || bugs::is_on(Bug::LenderForgetsTurns);
         // A light item has asked for the loan, but it is the turn of a heavy one.
         let was_too_small = grant.is_unused && usage.loan > usage.used;
-        let position = usage.terms.position.or(grant.position.filter(|_| was_too_small));
+        let position = usage.terms.position.or_else(|| grant.position.filter(|_| was_too_small));
         let lacks_other_loan = usage.lacks_other_loan && terms.now_ms >= grant.passed_ms + PASSED_AGAIN_MS;
         let usage = BucketUsage { lacks_other_loan, ..usage };
         (report.limits_defined == Some(terms.limits_defined)).then_some(Borrower {
