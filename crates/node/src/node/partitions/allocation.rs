@@ -26,6 +26,8 @@ pub(super) struct Borrower {
     pub(super) usage: BucketUsage,
     /// See [`LoanTerms::position`].
     pub(super) position: Option<u64>,
+    /// Whether it has had a need a moment ago. It has none while its items are shown to polls, or between two requests.
+    pub(super) has_asked_lately: bool,
     /// Partitions without one are served in this order.
     pub(super) turn_ms: u64,
     /// The same while only increments are served.
@@ -268,7 +270,9 @@ impl Round {
             let position = borrower.position.or(new_position);
             // What is kept for a poll must be lent again if the loan becomes void.
             let for_poll = borrower.position.filter(|_| usage.kept > 0);
-            loan.terms.position = position.filter(|_| !is_served && keeps_position).or(for_poll);
+            let is_pausing = usage.has_long_window && usage.need == 0 && borrower.has_asked_lately;
+            let in_pause = usage.terms.position.filter(|_| is_pausing);
+            loan.terms.position = position.filter(|_| !is_served && keeps_position).or(for_poll).or(in_pause);
             loan.terms.protected = protected;
             loan.terms.is_passed = has_lent && !is_served && usage.is_need_of_item && usage.has_no_waiter
                 || usage.lacks_other_loan && !is_served && waiting > 1

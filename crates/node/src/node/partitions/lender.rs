@@ -39,6 +39,8 @@ const TURN_MAX_MS: u64 = 2_000;
 const TURNS_FOR_WHOLE_LIMIT: u64 = 4;
 /// How soon items that lack another loan are told again to wait for it. Each time takes a write, and they may not be able to move.
 const PASSED_AGAIN_MS: u64 = 500;
+/// How long a partition keeps its position without a need. Its worker asks again within ten seconds.
+const POSITION_KEPT_MS: u64 = 15_000;
 /// The longest pause between two rounds while requests wait. It is a tenth of the time since the last change.
 const POLL_MAX_MS: u64 = 200;
 /// How long one read waits while no partition asks for anything.
@@ -95,6 +97,8 @@ struct Grant {
     passed_ms: u64,
     /// The position at which the partition was served.
     position: Option<u64>,
+    /// When it last had a need, or was first looked at.
+    asked_ms: u64,
 }
 
 /// The result of an exchange.
@@ -216,6 +220,8 @@ impl Lender {
     }
 
     fn decide(&mut self, bucket: &GlobalBucket, now_ms: u64) {
+        let known = self.accounts.iter_mut().filter_map(|account| account.buckets.get_mut(bucket));
+        known.filter(|(usage, grant)| usage.need > 0 || grant.asked_ms == 0).for_each(|(_, it)| it.asked_ms = now_ms);
         let terms = self.accounts.iter().filter(|account| account.is_current).find_map(|account| {
             let (limits_defined, usage) = (account.report.as_ref()?.limits_defined?, account.buckets.get(bucket)?.0);
             Some(Terms { limits_defined, usage, now_ms, exchange_ms: self.exchange_ms as u64 })
@@ -332,6 +338,7 @@ impl Account {
         (report.limits_defined == Some(terms.limits_defined)).then_some(Borrower {
             usage: if self.is_down { BucketUsage { need: 0, starving: None, ..usage } } else { usage },
             position: position.filter(|_| !forgets),
+            has_asked_lately: terms.now_ms < grant.asked_ms + POSITION_KEPT_MS,
             turn_ms: 1 + served_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64,
             increments_turn_ms: grant.for_increments_ms,
             is_protected: grant.at_ms > 0 && terms.now_ms < grant.at_ms + protected_ms,

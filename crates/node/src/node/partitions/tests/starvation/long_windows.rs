@@ -103,3 +103,25 @@ fn failure_185_partitions_that_ask_later_take_no_window_from_a_heavy_item() {
         catches(&[Bug::NewcomerTakesLoan], || async { window().await == Some(1) });
     }
 }
+
+#[test]
+fn a_polled_item_that_was_passed_before_the_window_ends_gets_the_next_one() {
+    for names_tenant in [false, true] {
+        catches(&[], || async {
+            let (asker, order, event) = (Asker::Polls { every_ms: 3_000 }, Order::Priority, Some(Event::Nothing));
+            let load = Load { pools: vec![quota()], asker, weight: LIMIT, channels: 1, order, names_tenant, event };
+            let (_cluster, run) = begin(load).await;
+            run.hold("tenant=t0 p0=1", 1, 20_000).await.expect("nothing else runs");
+            let rivals = async {
+                sleep_ms(8_000).await;
+                join_all((0..2).map(|number| run.rival((0, 1), number))).await
+            };
+            tokio::select! {
+                biased;
+                () = run.ask() => true,
+                _ = rivals => false,
+                () = sleep_ms(WINDOW_MS + 20_000) => false,
+            }
+        });
+    }
+}
