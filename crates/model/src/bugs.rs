@@ -292,6 +292,8 @@ pub enum Bug {
     WholeWindowsLost,
     /// Partitions: one that asks later takes the capacity which has added up for a heavy item.
     NewcomerTakesLoan,
+    /// Queue: a worker whose long wait has got another item does not count as one that polls.
+    AnsweredWorkerLosesTurn,
 }
 
 impl Bug {

@@ -160,6 +160,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::ReservationDeadlocks
         | Bug::WholeWindowsLost
         | Bug::NewcomerTakesLoan
+        | Bug::AnsweredWorkerLosesTurn
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

@@ -332,6 +332,10 @@ impl Queues {
         consumers::caller_leaves(self, waiter)
     }
 
+    pub(crate) fn note_cut_wait(&mut self, waiter: WaiterId, cx: &mut Context) {
+        consumers::note_cut_wait(self, waiter, cx)
+    }
+
     pub(crate) fn end_wait(&mut self, waiter: WaiterId, reply: Reply, cx: &mut Context) {
         consumers::end_wait(self, waiter, reply, cx)
     }

@@ -232,6 +232,8 @@ pub struct Queues {
     cursors: Cursors,
     /// Not replicated.
     recent_requests: RecentRequests,
+    /// The same by the end of their waits, if those were long.
+    ended_waits: RecentRequests,
     returned: state::returned_items::ReturnedItems,
     /// Items that were added, changed or removed. Empty between applies.
     changes: NewChanges,

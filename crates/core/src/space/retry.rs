@@ -104,6 +104,7 @@ impl Space {
                 let keeps_place = self.cx.has(Feature::AbsentCallersKeepPosition);
                 let left_ms = if keeps_place { limits::CALLER_RETURNS_MS } else { limits::CALLER_AWAY_MS };
                 self.leaves(waiter, self.cx.after(left_ms), keeps_place);
+                self.queues.note_cut_wait(waiter, &mut self.cx);
             }
             Some(LeftBehind::Answer(recorded)) if recorded.is_grant() && !bugs::is_on(Bug::LostAnswerKept) => {
                 self.dedup.forget(&command.request, recorded.without_grant().as_ref(), self.cx.version);

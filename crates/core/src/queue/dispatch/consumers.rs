@@ -46,6 +46,13 @@ pub(in crate::queue) fn caller_leaves(queues: &mut Queues, waiter: WaiterId) {
     queues.background_searches.hand_on(&mut queues.queue_states, waiter, &dequeue);
 }
 
+/// Its caller has gone by itself, and may come back with a new request. Does nothing if it is not a waiter of the Queue.
+pub(in crate::queue) fn note_cut_wait(queues: &mut Queues, waiter: WaiterId, cx: &mut Context) {
+    let Some(Consumer { queue, dequeue, deadline_ms, .. }) = queues.consumers.by_key(&waiter) else { return };
+    let (queue, dequeue, deadline_ms) = (*queue, Arc::clone(dequeue), *deadline_ms);
+    note_end_of_wait(queues, (queue, &dequeue), deadline_ms, cx);
+}
+
 /// Removes a waiting consumer.
 pub(in crate::queue) fn remove_consumer(
     queues: &mut Queues,
@@ -57,7 +64,9 @@ pub(in crate::queue) fn remove_consumer(
     state.consumer_copies -= usize::from(consumer.is_copy && !state.groups.away.contains(&consumer.waiter));
     state.groups.remove(consumer.waiter, &consumer.dequeue);
     queues.background_searches.hand_on(&mut queues.queue_states, consumer.waiter, &consumer.dequeue);
-    note_end_of_wait(queues, &consumer, cx);
+    if !cx.callers.is_away(consumer.waiter) {
+        note_end_of_wait(queues, (consumer.queue, &consumer.dequeue), consumer.deadline_ms, cx);
+    }
     Some(consumer)
 }
 

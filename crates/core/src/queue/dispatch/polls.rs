@@ -1,5 +1,5 @@
 //! Workers that poll never wait, so nothing shows that they want a channel, and capacity is gone again when they come back. A dequeue that
-//! may wait is a poll, too, until it has waited for ten seconds: it may soon get other work, or time out, and its worker is then away.
+//! may wait is a poll, too, and so is [its end](super::ended_waits): it may get other work, or time out, and its worker is then away.
 //!
 //! ```text
 //!  work passes a blocked channel for which no worker waits         ──► it becomes ready, so that a poll tries it
@@ -100,17 +100,22 @@ fn passed_from(
     oldest_unwanted(queues, others, item, if is_drawn { LOOKED_AT } else { 1 }, cx)
 }
 
-/// The same of the channels that a long window has released. All its capacity may be gone before a poll has tried them, and then nothing
-/// passes them until the next window.
+/// The same of the released channels, if being passed lets them reserve at once. Capacity that returns all at once may be gone before a
+/// poll has tried them, and then nothing passes them until it returns again.
 pub(super) fn passed_released(
     queues: &Queues,
     bucket: &WholeBucket,
     item: (Slot<Channel>, &Picker<'_>),
     cx: &mut Context,
 ) -> Vec<Slot<Channel>> {
-    let parts = bucket.parts.iter().filter(|_| bucket.limit.has_long_window());
-    let released = parts.flat_map(|(part, _)| queues.waiting_claims.released(*part, Slot::MIN)).take(COMPARED_MAX);
-    let ahead = released.filter(|(queue, other)| {
+    let is_long = bucket.limit.has_long_window();
+    let released = bucket.parts.iter().flat_map(|(part, _)| queues.waiting_claims.released(*part, Slot::MIN));
+    let is_heavier = |other| {
+        queues.demand_of(other).of(queues.channel_row(other).blocking_unit.as_deref()) > bucket.amount
+            && !bugs::is_on(Bug::WholeWindowsLost)
+    };
+    let released = released.take(if is_long { COMPARED_MAX } else { LOOKED_AT });
+    let ahead = released.filter(|(_, other)| is_long || is_heavier(*other)).filter(|(queue, other)| {
         rank_to_beat(queues, *queue, item).is_none_or(|rank| rank_of(queues, *other) < Some(rank))
     });
     oldest_unwanted(queues, ahead.map(|(_, other)| (0, other)).collect(), Some(item), 1, cx)
@@ -169,9 +174,14 @@ pub(super) fn keep_for_poll(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> bool {
-    is_polled(queues, slot)
+    let is_expected = queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.is_expected);
+    let is_kept = (is_polled(queues, slot) || is_expected && !bugs::is_on(Bug::NothingKeptForPolls))
         && is_trusted(queues, slot, limiter, cx.now_ms)
-        && keep_capacity(queues, (slot, claim), limiter, cx)
+        && keep_capacity(queues, (slot, claim), limiter, cx);
+    if is_kept {
+        queues.waiting_claims.update(&mut queues.channels, slot, |history| history.is_polled = true);
+    }
+    is_kept
 }
 
 /// Keeps the capacity of a ready claim, and lets dequeues find its channel. False if the item could not start.

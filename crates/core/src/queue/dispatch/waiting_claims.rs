@@ -217,7 +217,7 @@ impl WaitingClaims {
         let mut claim = None;
         self.change_limit_history(channels, slot, bucket, |it| {
             (claim, it.check_ms, it.changes) = (it.waiter.take(), None, it.changes.saturating_add(1));
-            it.is_polled = false;
+            (it.is_polled, it.is_expected) = (false, false);
         });
         self.cancelled.extend(claim);
     }
@@ -312,6 +312,7 @@ impl WaitingClaims {
             lapses: 0,
             missed_ms: None,
             polls: Polls::Unknown,
+            is_expected: false,
         };
         let history = channel.limit_history.get_or_insert_with(|| Box::new(first));
         history.bucket = bucket;

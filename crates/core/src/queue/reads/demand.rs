@@ -31,6 +31,8 @@ use crate::{
 
 /// A worker that polls, or that takes its next item with an acknowledgement, counts as waiting for this long after each request.
 const RECENT_MS: u64 = 500;
+/// One that has waited does so for as long as it may take to ask again. Its items have not had to reserve by polls.
+const AFTER_WAIT_MS: u64 = 10_000;
 /// Blocked channels of one set, recent requests of one queue, and queues that are looked at.
 const SAMPLE: usize = 64;
 
@@ -96,7 +98,8 @@ impl WorkerDemand<'_> {
         let (row, state) = (queues.queue_row(queue), queues.state(queue));
         let recent = self.recent.entry(queue).or_insert_with(|| {
             let requests = queues.recent_requests.since(row.created, self.now_ms.saturating_sub(RECENT_MS));
-            let requests = requests.take(SAMPLE).chain(expected_requests(queues, queue, self.callers));
+            let waits = queues.ended_waits.since(row.created, self.now_ms.saturating_sub(AFTER_WAIT_MS)).take(SAMPLE);
+            let requests = requests.take(SAMPLE).chain(waits).chain(expected_requests(queues, queue, self.callers));
             requests.map(|it| (state.index.compile(&channel_query(it)), &it.tolerations[..])).collect()
         });
         if row.deleting || row.paused_whole(PauseKind::Dequeue) || state.groups.waiting() == 0 && recent.is_empty() {

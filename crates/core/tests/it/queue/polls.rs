@@ -506,19 +506,37 @@ fn the_time_that_a_worker_is_away_counts_from_the_end_of_its_wait() {
     }
 }
 
-#[test]
-fn nothing_is_kept_for_a_worker_that_has_waited_for_ten_seconds() {
-    let mut bench = limited_to(1);
-    add_share(&mut bench, "kind=own");
+/// Whether a heavy item starts whose worker has waited for long, and is away when the last light one ends.
+fn starts_after_long_wait(end: &str) -> bool {
+    let mut bench = limited_to(2);
     add_light(&mut bench, 2);
-    let running = bench.take(poll("light"));
-    bench.enqueue(item("pool=db kind=own", "own"));
-    assert!(bench.take(poll("own")).is_empty());
-    bench.wait(request("own", &Order::Priority, 60_000));
-    (0..11).for_each(|_| bench.logged.pass(1000));
-    bench.cancel();
+    let running = bench.take(Dequeue { max_items: 2, ..poll("light") });
+    bench.enqueue(with(item("pool=db kind=polled", "heavy"), |it| it.weight = Some(2)));
+    add_light(&mut bench, 10);
+    bench.wait(request("polled", &Order::Priority, if end == "times out" { 25_000 } else { 60_000 }));
+    let wait = bench.logged.last_request.expect("a dequeue");
+    bench.wait(request("light", &Order::Priority, 3_600_000));
     bench.ack(&running[0]);
-    assert_eq!(bench.take(poll("light")).len(), 1);
+    (0..25).for_each(|_| bench.logged.pass(1000));
+    match end {
+        "gets another item" => drop(bench.enqueue(item("kind=polled tenant=free", "free"))),
+        "is cancelled" => assert!(bench.logged.cancel(wait)),
+        _ => {}
+    }
+    bench.ack(&running[1]);
+    (0..9).for_each(|_| bench.logged.pass(1000));
+    check_replay_and_restore(&mut bench.logged, 1);
+    !bench.take(poll("polled")).is_empty()
+}
+
+#[test]
+fn failure_186_the_end_of_a_long_wait_counts_as_a_poll() {
+    let ends = ["times out", "gets another item", "is cancelled"];
+    assert_eq!(ends.map(starts_after_long_wait), [true; 3]);
+    bugs::switch(Some(Bug::AnsweredWorkerLosesTurn));
+    let starts = ends.map(starts_after_long_wait);
+    bugs::switch(None);
+    assert_eq!(starts, [false; 3]);
 }
 
 #[test]

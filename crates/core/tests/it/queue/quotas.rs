@@ -81,3 +81,20 @@ fn polls_that_use_up_the_quota_themselves_reserve_nothing_ahead_of_an_urgent_ite
     bench.enqueue(with(item("api=true kind=polled n=3", "urgent"), |it| it.priority = Some(5)));
     assert_eq!(polls_for_an_hour(&mut bench), [5]);
 }
+
+#[test]
+fn a_polled_heavy_item_reserves_after_lighter_ones_have_taken_a_short_window_at_once() {
+    let mut bench = Bench::new(config());
+    bench.rule_with("rate", "api=true", Limit::new(Some(4), Some(8_000)));
+    bench.try_enqueue(vec![item("api=true kind=light", "light"); 100]);
+    let mut workers = Workers::new(bench, vec![request("light", &Order::Priority, HOUR_MS); 5]);
+    workers
+        .bench
+        .enqueue(with(item("api=true kind=polled", "polled"), |it| (it.weight, it.priority) = (Some(4), Some(1))));
+    let started = (0..100).any(|_| {
+        workers.bench.logged.pass(3_000);
+        workers.receive();
+        !workers.bench.take(request("polled", &Order::Priority, 0)).is_empty()
+    });
+    assert_eq!((started, workers.starts.len()), (true, 8));
+}

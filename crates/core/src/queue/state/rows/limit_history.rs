@@ -49,6 +49,9 @@ pub(in crate::queue) struct LimitHistory {
     pub(in crate::queue) missed_ms: Option<u64>,
     #[serde(rename = "+23 polls")]
     pub(in crate::queue) polls: Polls,
+    /// Whether a worker has waited for its claim, and may ask again. See [`crate::queue::dispatch::ended_waits`].
+    #[serde(rename = "+23 is_expected")]
+    pub(in crate::queue) is_expected: bool,
 }
 
 /// Whether the worker that polls for a channel comes back. See [`crate::queue::dispatch::regular_polls`].

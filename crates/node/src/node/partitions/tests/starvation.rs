@@ -78,6 +78,10 @@ enum Asker {
     WaitsBriefly {
         every_ms: u64,
     },
+    /// It gets such an item after each long wait, and is then away for a moment.
+    WaitsLong {
+        for_ms: u64,
+    },
     Hold,
 }
 
@@ -102,6 +106,7 @@ impl Load {
         let every_ms = pick(random, &[300, 2_000, 9_000]);
         let (polls, is_busy) = (Asker::Polls { every_ms }, Asker::IsBusy { every_ms });
         let asker = pick(random, &[Asker::Waits, polls, is_busy, Asker::WaitsBriefly { every_ms }, Asker::Hold]);
+        let asker = if seed % 7 == 2 { Asker::WaitsLong { for_ms: [4_000, 22_000][seed as usize % 2] } } else { asker };
         let mut pools = Vec::<Pool>::new();
         for _ in 0..pick(random, &[1, 2, 2, 3]) {
             let wait_ms = pick(random, &[0, 20_000]);
@@ -241,6 +246,7 @@ impl Run {
             Asker::Waits => (30_000, 1),
             Asker::Polls { every_ms } | Asker::IsBusy { every_ms } => (0, every_ms),
             Asker::WaitsBriefly { every_ms } => (30_000, every_ms),
+            Asker::WaitsLong { .. } => (30_000, 4_000),
             Asker::Hold => {
                 let held = self.hold(&keys, weight, 3_600_000).await.unwrap();
                 job().await;
@@ -255,10 +261,12 @@ impl Run {
                 self.enqueue((0..TENANTS).map(|tenant| format!("tenant=t{tenant} own=1")), 1).await;
             }
             let other_work = async {
-                if matches!(asker, Asker::WaitsBriefly { .. }) {
-                    sleep_ms(100).await;
-                    self.enqueue([format!("tenant=t{} own=1", u8::from(!names_tenant))], 1).await;
+                match asker {
+                    Asker::WaitsBriefly { .. } => sleep_ms(100).await,
+                    Asker::WaitsLong { for_ms } => sleep_ms(for_ms).await,
+                    _ => return,
                 }
+                self.enqueue([format!("tenant=t{} own=1", u8::from(!names_tenant))], 1).await;
             };
             if let (Some(delivery), ()) = join(self.take(query, order.clone(), wait_ms), other_work).await {
                 let is_limited = delivery.key_values.get("n").is_some();
@@ -419,6 +427,15 @@ fn failure_168_a_loan_lasts_until_the_next_poll() {
     let every_ms = 2_000;
     for asker in [Asker::Polls { every_ms }, Asker::IsBusy { every_ms }, Asker::WaitsBriefly { every_ms }] {
         catches(&[Bug::NothingKeptForPolls], || starts_within(60_000, vec![items_of(1)], asker, Some(Event::Nothing)));
+    }
+}
+
+#[test]
+fn failure_186_capacity_adds_up_across_the_waits_of_a_worker() {
+    for for_ms in [4_000, 22_000] {
+        let pools = || vec![Pool { job_ms: 40_000, ..items_of(1) }];
+        let starts = || starts_within(200_000, pools(), Asker::WaitsLong { for_ms }, Some(Event::Nothing));
+        catches(if for_ms > 10_000 { &[Bug::AnsweredWorkerLosesTurn] } else { &[] }, starts);
     }
 }
 
