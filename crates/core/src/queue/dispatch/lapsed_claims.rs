@@ -126,7 +126,7 @@ fn awaits_borrowers(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, cx:
         && claim_of(queues, slot).is_some_and(|claim| limiter.awaits_preempted(claim, cx.now_ms))
 }
 
-/// Such a worker is not busy, so its request no longer counts as a poll.
+/// Such a worker is not busy, so its request no longer counts as a poll. [Its end](super::ended_waits) will.
 fn has_waited_long(queues: &Queues, taker: Taker, cx: &Context) -> bool {
     let Taker::Consumer(waiter) = taker else { return false };
     let since_ms = queues.consumers.by_key(&waiter).map(|it| it.deadline_ms.saturating_sub(it.dequeue.wait_ms));

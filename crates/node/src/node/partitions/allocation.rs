@@ -257,8 +257,9 @@ impl Round {
         parts.filter(move |(at, part)| *at != except && part.may_be_recalled()).map(|(_, part)| part)
     }
 
-    /// Also notes the positions, with a new one for the borrower that is `next`. Notes whose items are passed for lack of a waiting worker: they get no loan, or lose one that they
-    /// have not used. Items that hold others back although they lack another loan, too, are told the same, and then wait for that one first.
+    /// Also notes the positions, with a new one for the borrower that is `next`. Notes whose items are passed for lack of a waiting worker:
+    /// they get no loan, or lose one that they have not used. Items that hold others back although they lack another loan, too, are told the
+    /// same, and then wait for that one first.
     fn into_loans(self, next: Option<usize>) -> Vec<Loan> {
         let has_lent = self.parts.iter().any(|part| part.is_served);
         let waiting = self.parts.iter().filter(|part| !part.is_served && part.borrower.usage.need > 0).count();
