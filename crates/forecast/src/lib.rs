@@ -20,6 +20,7 @@ mod fan_in;
 mod keys;
 mod player;
 mod random;
+mod reservations;
 mod stage;
 mod usage;
 pub mod what_if;

@@ -3,10 +3,11 @@
 //! This is a Monte Carlo simulation. Each run samples new durations, and new work that arrives meanwhile and may overtake. The
 //! estimate of an item is the median of its start times, and its range is the shortest one that contains most of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use willow_core::queue::{ItemState, ItemView, Order};
 use willow_model::{Id, KeyValues};
+use willow_query::eval::pattern_matches;
 
 use crate::{
     dependencies::Dependencies,
@@ -83,7 +84,7 @@ pub enum Unknown {
     NoWorker,
     /// It has dependencies whose completion time is unknown.
     AfterOthers,
-    /// A limit or a taint blocks it indefinitely.
+    /// A limit or a taint blocks it for an unknown time.
     HeldBack,
     /// Too many items are ahead of it.
     TooFar,
@@ -101,12 +102,15 @@ pub fn estimate(workload: &Workload) -> Forecast {
     let future = Future::new(workload, &attempts);
     let Runs { starts, is_cut_short, work } = future.play_all();
     forecast.work = work;
-    let mut times = BTreeMap::new();
+    let (mut times, reserved) = (BTreeMap::new(), future.reserved_for_unknown_work(&starts));
+    let is_reserved =
+        |item: &ItemView| reserved.iter().any(|bucket| pattern_matches(bucket, &queue.counter_of(&item.key_values)));
     for (number, item) in future.items.iter().enumerate() {
         let task = &future.tasks[number];
         if task.queue == 0 && task.pool.is_none() {
             let found = match future.obstacle(item) {
                 Some(unknown) => Err(unknown),
+                None if is_reserved(item) => Err(Unknown::HeldBack),
                 None => range(&starts[number], workload.now_ms + item.due_in_ms.unwrap_or_default())
                     .ok_or_else(|| future.why_not(item, &starts[number], is_cut_short)),
             };
@@ -201,6 +205,16 @@ impl<'a> Future<'a> {
         } else {
             None
         }
+    }
+
+    /// The buckets in which the runs have started at once what waits behind a [reservation](crate::reservations).
+    fn reserved_for_unknown_work(&self, starts: &[Vec<u64>]) -> BTreeSet<&'a KeyValues> {
+        let started = self.items.iter().zip(&self.tasks).zip(starts).filter(|((_, task), starts)| {
+            task.is_wanted && starts.get(starts.len() / 2).is_some_and(|ms| *ms <= self.workload.now_ms)
+        });
+        let started: BTreeSet<Id> = started.map(|((item, _), _)| item.channel).collect();
+        let behind = self.workload.behind_reservations.iter();
+        behind.filter(|it| started.contains(&it.channel)).map(|it| &it.bucket).collect()
     }
 
     /// Why an item did not start in too many of the runs.

@@ -22,7 +22,10 @@ use willow_model::{
 };
 use willow_query::{Filter, Query, eval::pattern_matches};
 
-use crate::usage::UsageRatios;
+use crate::{
+    reservations::{BehindReservation, behind_reservations},
+    usage::UsageRatios,
+};
 
 const PAGE: usize = PAGE_LIMIT as usize;
 /// Waiting items of a queue that are copied, and as many in flight. The highest-priority ones come first.
@@ -62,6 +65,8 @@ pub struct Workload {
     pub(crate) windows: Vec<BucketView>,
     /// The buckets of concurrency limits that a signal has paused.
     pub(crate) paused: Vec<BucketView>,
+    /// Channels of the first queue.
+    pub(crate) behind_reservations: Vec<BehindReservation>,
     /// Whether there were too many rules or overrides to copy.
     pub(crate) lacks_rules: bool,
     /// The item groups that items wait for.
@@ -174,6 +179,10 @@ impl Workload {
         }
         let now_ms = copies.iter().map(|queue| queue.now_ms).max().unwrap_or_default();
         let groups = groups_of(source, &copies).await;
+        let behind_reservations = match copies.first() {
+            Some(queue) if !applied.is_empty() => behind_reservations(source, queue).await,
+            _ => Vec::new(),
+        };
         let mut workload = Self {
             now_ms,
             queues: copies,
@@ -181,6 +190,7 @@ impl Workload {
             others,
             windows: Vec::new(),
             paused: Vec::new(),
+            behind_reservations,
             lacks_rules,
             groups,
         };

@@ -182,6 +182,27 @@ fn other_queues_give_their_places_back() {
     check(world, &[5]);
 }
 
+/// Under a limit of 4, jobs of `q` start every 30 seconds. From the fifth minute on, a job of this queue needs all of it.
+fn with_heavy_job(queue: &'static str) -> World {
+    let mut world = World::new();
+    world.queue("other", 100_000);
+    world.rule("four", "gpu=*", Limit::At(4));
+    world.workers(4, "w", "");
+    world.workers_with(1, "other", |request| request.queue = Selector::Name("other".into()));
+    let mut heavy = Job { queue, ..Job::new(5 * MINUTE + SECOND, "gpu=a size=large", MINUTE) };
+    heavy.item.options.weight = Some(4);
+    let light = |number: u64| Job::new(number * 30 * SECOND, "gpu=a", MINUTE);
+    world.plan((0..=10).map(light).chain([heavy, light(11), Job::new(331 * SECOND, "gpu=a n=2", MINUTE)]));
+    world.run_until(335 * SECOND);
+    world
+}
+
+#[test]
+fn an_item_behind_a_reservation_does_not_start_now() {
+    check(with_heavy_job("q"), &[11, 12, 13]);
+    assert_eq!(start_of(&with_heavy_job("other"), 13).times, Err(Unknown::HeldBack));
+}
+
 #[test]
 fn an_item_waits_for_its_delay_and_for_others() {
     let mut world = World::new();
