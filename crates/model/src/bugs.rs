@@ -294,6 +294,8 @@ pub enum Bug {
     NewcomerTakesLoan,
     /// Queue: a worker whose long wait has got another item does not count as one that polls.
     AnsweredWorkerLosesTurn,
+    /// Limiter: a polled item does not hear that increments or checks have taken the capacity of a long window.
+    IncrementsTakeEachPeriod,
 }
 
 impl Bug {

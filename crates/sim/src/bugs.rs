@@ -161,6 +161,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::WholeWindowsLost
         | Bug::NewcomerTakesLoan
         | Bug::AnsweredWorkerLosesTurn
+        | Bug::IncrementsTakeEachPeriod
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

@@ -78,16 +78,29 @@ impl Limiter {
     ///
     /// Increments pass all claims unless only increments are in the way of the first one, because an item in flight may need a hold to
     /// finish. No other item starts meanwhile, and older waiters are served, so this ends. Under a global limit, the lender
-    /// knows of the items in other partitions.
+    /// knows of the items in other partitions. They also pass one that waits for the next period of a quota.
     pub(in crate::limiter) fn first_in_line(
         &self,
         bucket: &Bucket,
         for_item: bool,
+        now_ms: u64,
     ) -> Option<(WaiterId, Slot<Waiter>)> {
         let line = bucket.line.as_ref()?;
-        let passes_claims = !for_item && self.may_wait_for_items(*line.blocked_here.first_key_value()?.1, bucket);
+        let first = *line.blocked_here.first_key_value()?.1;
+        let passes_claims =
+            !for_item && (self.may_wait_for_items(first, bucket) || self.awaits_next_period(first, bucket, now_ms));
         let waiters = if passes_claims { &line.increments_here } else { &line.blocked_here };
         waiters.first_key_value().map(|(id, slot)| (*id, *slot))
+    }
+
+    /// Whether a waiter is a claim for which the rest of a calendar period is too little, and so of no use. A loan can grow at any time.
+    pub(super) fn awaits_next_period(&self, slot: Slot<Waiter>, bucket: &Bucket, now_ms: u64) -> bool {
+        let terms = self.rule_set.terms(bucket.limit);
+        !self.has_plain_wait_queues
+            && terms.limit.calendar().is_some()
+            && !self.is_global(bucket.limit)
+            && is_of_items(&self.waiter(slot).key_values)
+            && !terms.fits(self.used_in(bucket, now_ms), self.wanted(slot, bucket.limit))
     }
 
     /// Whether a waiter is a claim that would not get the capacity of this bucket even without increments: items in flight use it, or it

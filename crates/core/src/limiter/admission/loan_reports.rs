@@ -245,10 +245,10 @@ impl Limiter {
             return Some((kept, true));
         }
         let is_item = |(_, waiter): (WaiterId, Slot<Waiter>)| is_of_items(&self.waiter(waiter).key_values);
-        let for_item = self.first_in_line(bucket, true).is_none_or(is_item);
+        let for_item = self.first_in_line(bucket, true, now_ms).is_none_or(is_item);
         let passing = || {
             let headroom = self.rule_set.terms(bucket.limit).headroom(self.unavailable_in(bucket, false, now_ms));
-            let passes = self.first_in_line(bucket, false).is_some_and(|first| !is_item(first));
+            let passes = self.first_in_line(bucket, false, now_ms).is_some_and(|first| !is_item(first));
             self.increment_need(bucket, self.protected_in(bucket)).filter(|need| passes && *need > headroom)
         };
         let first = self.need_of_first(bucket, for_item, now_ms, has_worker);
@@ -322,7 +322,7 @@ impl Limiter {
             let is_local = !self.is_global(blocking.limit);
             // No other waiter of the partition must be in its way, because that one may need the loans which this one keeps.
             let need = clamp(self.reserved(blocking, *id)).saturating_add(self.wanted(slot, blocking.limit));
-            let is_next = self.first_in_line(blocking, true) == Some((*id, slot))
+            let is_next = self.first_in_line(blocking, true, now_ms) == Some((*id, slot))
                 && self.rule_set.terms(blocking.limit).could_fit(need)
                 && (!is_item || has_worker(BlockedWork::Claim(*id)));
             let waits_for_own_items = is_local && self.may_wait_for_items(slot, blocking);

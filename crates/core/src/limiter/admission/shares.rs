@@ -162,7 +162,9 @@ impl Limiter {
             first.is_some_and(|(first, _)| first < age)
         } else {
             first.is_some()
-                || self.first_in_line(bucket, is_of_items(&target.key_values)).is_some_and(|(first, _)| first < age)
+                || self
+                    .first_in_line(bucket, is_of_items(&target.key_values), target.now_ms)
+                    .is_some_and(|(first, _)| first < age)
         }
     }
 
@@ -203,7 +205,7 @@ impl Limiter {
         now_ms: u64,
     ) -> Option<First> {
         let first = self.first_entitled(bucket, now_ms)?;
-        if for_item || !self.needs_items_to_end(first.1, bucket) {
+        if for_item || !self.needs_items_to_end(first.1, bucket) && !self.awaits_next_period(first.1, bucket, now_ms) {
             return Some(first);
         }
         self.all_entitled(bucket, now_ms).filter(|(_, slot)| !is_of_items(&self.waiter(*slot).key_values)).min()

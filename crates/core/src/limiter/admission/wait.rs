@@ -349,11 +349,11 @@ impl Limiter {
         let bucket = self.buckets.get(bucket);
         let line = bucket.line.as_deref().filter(|_| !self.rule_set.is_share(bucket.limit))?;
         let increment =
-            || self.first_in_line(bucket, false).filter(|(_, it)| !is_of_items(&self.waiter(*it).key_values));
+            || self.first_in_line(bucket, false, now_ms).filter(|(_, it)| !is_of_items(&self.waiter(*it).key_values));
         let first = self.first_entitled_before(bucket, false, now_ms);
         let other = first.is_none().then(increment).flatten();
         let entitled = first.or_else(|| other.is_none().then(|| self.first_entitled(bucket, now_ms)).flatten());
-        let (age, slot) = entitled.or(other).or_else(|| self.first_in_line(bucket, true))?;
+        let (age, slot) = entitled.or(other).or_else(|| self.first_in_line(bucket, true, now_ms))?;
         let (waiter, amount, terms) =
             (self.waiter(slot), self.wanted(slot, bucket.limit), self.rule_set.terms(bucket.limit));
         let share = entitled.and_then(|_| waiter.lines.as_ref()?.share);

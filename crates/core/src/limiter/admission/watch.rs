@@ -12,9 +12,12 @@
 
 use std::collections::BTreeSet;
 
-use willow_model::KeyValues;
+use willow_model::{
+    KeyValues,
+    bugs::{self, Bug},
+};
 
-use crate::limiter::state::target::AppliedLimit;
+use crate::limiter::state::target::{AppliedLimit, Target};
 use crate::{
     Context, Feature, WaiterId,
     context::jobs::Job,
@@ -168,6 +171,17 @@ impl Limiter {
             let bucket = self.buckets.get(slot).line.as_ref().and_then(|line| line.bucket_id);
             self.overtaken_watches.extend(bucket.map(|bucket| OvertakenWatch { bucket, amount }));
         }
+    }
+
+    /// An increment or a check counts this. Under a long window, it may pass items that watch nothing, because their capacity has just returned.
+    pub(in crate::limiter) fn note_long_windows(&mut self, target: &Target, demand: impl FnOnce() -> Demand) {
+        if self.long_windows_of(target).next().is_some() && !bugs::is_on(Bug::IncrementsTakeEachPeriod) {
+            self.counted_in_long_windows.push((target.key_values.clone(), demand()));
+        }
+    }
+
+    pub(crate) fn take_counted_in_long_windows(&mut self) -> Vec<(KeyValues, Demand)> {
+        std::mem::take(&mut self.counted_in_long_windows)
     }
 
     /// An increment is about to wait. Notes the watched buckets in which it counts, so that the queue can put an item ahead of it.

@@ -162,6 +162,11 @@ impl Limiter {
             self.request_loans(&decision, cx);
         }
         self.note_reported(&decision.buckets, cx);
+        for (entry, target) in check.entries.iter().zip(&decision.targets) {
+            if checked.is_counted && (decision.is_allowed || entry.is_used) {
+                self.note_long_windows(target, || Demand::new(entry.amount, &entry.costs));
+            }
+        }
         Ok(Outcome::Checked(checked).into())
     }
 

@@ -70,8 +70,9 @@ impl Limiter {
         let is_plain = applied.begun.is_none() && !self.rule_set.has_shares(self.rule_set.rule_of(limit));
         // The first in the wait queue stays there until this limit has capacity for it. Then it may wait in another wait queue,
         // and be overtaken here.
-        let first =
-            applied.bucket.and_then(|it| self.first_in_line(self.buckets.get(it), is_of_items(&target.key_values)));
+        let first = applied
+            .bucket
+            .and_then(|it| self.first_in_line(self.buckets.get(it), is_of_items(&target.key_values), target.now_ms));
         let first = first.filter(|(first, _)| *first < age);
         let amount = first.map_or(amount, |(_, first)| amount.max(self.wanted(first, limit)));
         let others_may_keep = terms.headroom(0).checked_sub(amount).filter(|_| is_plain);

@@ -66,7 +66,7 @@ pub(super) fn reserve_for_poll(
     }
     let goes_on_to_wait = dequeue.wait_ms > 0 && taken == 0;
     denied.retain(|it| queues.channels.get(it.slot).is_some());
-    denied.sort_by_key(|it| (!it.is_passed_by_lighter(), !it.has_waited));
+    denied.sort_by_key(|it| (!it.is_passed_by_lighter(), it.passed_by.is_none(), !it.has_waited));
     // Many channels may have to move to other limits first, and the next poll is far off.
     let outer = cx.work.start_own(COMPARISON_ROWS.max(cx.work.left() / 2));
     if goes_on_to_wait {

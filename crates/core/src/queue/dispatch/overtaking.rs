@@ -18,7 +18,7 @@ use super::{
     denials::{Found, hold_back, may_wait_by_weight},
     next_turn::{Asker, Entrant, next_in_turn, turn_of},
     picker::{Picker, wants},
-    polls::{passed_channels, passed_released, show_to_polls},
+    polls::{passed_under, show_to_polls},
     returning_workers::reserve_for_absent,
     sides::{Candidate, Side, find_taker, first_available, is_available},
     waiting_claims::{claim_of, join_wait_queue, join_wait_queue_at, note_denial, note_lost_turn},
@@ -105,8 +105,7 @@ pub(super) fn compare(
         .iter()
         .find_map(|bucket| compare_under(queues, (entrant, picker), (bucket, &buckets), &mut start, limiter, cx));
     for bucket in buckets.iter().filter(|bucket| stopped.is_none() && has_others(queues, slot, bucket)) {
-        let mut passed = passed_channels(queues, &bucket.parts, Some((slot, picker)), cx);
-        passed.extend(passed_released(queues, bucket, (slot, picker), cx));
+        let passed = passed_under(queues, bucket, Some((slot, picker)), cx);
         start.passed.extend(passed.into_iter().map(|other| (other, bucket.amount)));
     }
     cx.work.end_own(outer);

@@ -103,11 +103,9 @@ impl DeniedChannel {
         self.passed_by.is_some_and(|passing| passing < self.amount)
     }
 
-    /// Ten lost turns under a long window may be ten windows. A heavy item that has had the capacity there may have lost it to increments,
-    /// which nothing tells it. Under a calendar quota, its reservation would refuse them for the rest of the period.
+    /// Ten lost turns under a long window may be ten windows.
     pub(super) fn reserves_at_once(&self, bucket: &WholeBucket) -> bool {
-        let may_be_passed = self.has_waited && self.amount > 1 && bucket.limit.calendar().is_none();
-        self.is_passed_by_lighter() || bucket.limit.has_long_window() && (self.passed_by.is_some() || may_be_passed)
+        self.is_passed_by_lighter() || bucket.limit.has_long_window() && self.passed_by.is_some()
     }
 }
 

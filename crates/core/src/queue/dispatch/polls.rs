@@ -6,18 +6,19 @@
 //!  polls are denied it ten times, or once if that work was lighter ──► its claim joins the wait queue
 //!  the claim of a polled channel is ready                          ──► the Limiter keeps its capacity for the next poll
 //! ```
-//! Under a window of more than a minute, once is always enough. Within the guarantee of a share, no work has to pass it. If no poll comes in time, the claim [lapses](super::lapsed_claims), and at least the next ten are ignored.
+//! Under a window of more than a minute, it is enough that any work has passed it once. Within the guarantee of a share, none has to.
+//! If no poll comes in time, the claim [lapses](super::lapsed_claims), and at least the next ten are ignored.
 //! Otherwise, a slow worker would keep the capacity idle after each of its polls, and never get it. [`super::regular_polls`] does the same for many slow workers.
 
 use std::cell::{Cell, LazyCell};
 
 use willow_model::{
-    Id,
+    Id, KeyValues,
     bugs::{self, Bug},
 };
 
 use super::{
-    blocked_lists::awaited_by,
+    blocked_lists::{are_all_empty, awaited_by},
     channel_order::{ChannelOrder, Rank},
     picker::{Picker, may_take, wants},
     regular_polls::{is_trusted, polls_for},
@@ -27,7 +28,7 @@ use super::{
 use crate::{
     Context, WaiterId,
     context::work::Work,
-    limiter::{Limiter, WholeBucket},
+    limiter::{Demand, Limiter, WholeBucket},
     paging::draw::mix,
     queue::{
         Queues,
@@ -47,6 +48,18 @@ const DRAWN_FROM: usize = 512;
 
 pub(super) fn has_waiting_worker(queues: &Queues, slot: Slot<Channel>, cx: &mut Context) -> bool {
     !takers_of(queues, slot, COMPARED_MAX, cx).is_empty()
+}
+
+/// The channels of a bucket's list that an increment passes, or else the item that a consumer is about to take.
+pub(super) fn passed_under(
+    queues: &Queues,
+    bucket: &WholeBucket,
+    item: Option<(Slot<Channel>, &Picker<'_>)>,
+    cx: &mut Context,
+) -> Vec<Slot<Channel>> {
+    let mut passed = passed_channels(queues, &bucket.parts, item, cx);
+    passed.extend(passed_released(queues, bucket, item, cx));
+    passed
 }
 
 /// The oldest blocked channel for which no worker waits, and that an increment passes, or else the item that a consumer is about to take. It might be
@@ -102,10 +115,10 @@ fn passed_from(
 
 /// The same of the released channels, if being passed lets them reserve at once. Capacity that returns all at once may be gone before a
 /// poll has tried them, and then nothing passes them until it returns again.
-pub(super) fn passed_released(
+fn passed_released(
     queues: &Queues,
     bucket: &WholeBucket,
-    item: (Slot<Channel>, &Picker<'_>),
+    item: Option<(Slot<Channel>, &Picker<'_>)>,
     cx: &mut Context,
 ) -> Vec<Slot<Channel>> {
     let is_long = bucket.limit.has_long_window();
@@ -116,9 +129,26 @@ pub(super) fn passed_released(
     };
     let released = released.take(if is_long { COMPARED_MAX } else { LOOKED_AT });
     let ahead = released.filter(|(_, other)| is_long || is_heavier(*other)).filter(|(queue, other)| {
-        rank_to_beat(queues, *queue, item).is_none_or(|rank| rank_of(queues, *other) < Some(rank))
+        item.and_then(|item| rank_to_beat(queues, *queue, item)).is_none_or(|rank| rank_of(queues, *other) < Some(rank))
     });
-    oldest_unwanted(queues, ahead.map(|(_, other)| (0, other)).collect(), Some(item), 1, cx)
+    oldest_unwanted(queues, ahead.map(|(_, other)| (0, other)).collect(), item, 1, cx)
+}
+
+/// An increment or a check has counted. Shows the channels that it has passed under long windows to the next polls.
+pub(super) fn show_passed_by_request(
+    queues: &mut Queues,
+    request: (&KeyValues, &Demand),
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    if are_all_empty(queues) || cx.work.is_spent() {
+        return;
+    }
+    for bucket in limiter.buckets_with_long_windows(request, cx) {
+        for passed in passed_under(queues, &bucket, None, cx) {
+            show_to_polls(queues, passed, bucket.amount, limiter);
+        }
+    }
 }
 
 /// The rank of an item that is about to start, if priorities decide between it and the channels of this queue.

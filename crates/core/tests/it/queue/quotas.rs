@@ -1,7 +1,8 @@
 //! A calendar quota is used up at the start of each period, before any poll comes. So each lost turn costs a whole period.
 
 use willow_core::{
-    limiter::{CalendarPeriod, Limit},
+    Command, Outcome,
+    limiter::{self, CalendarPeriod, Limit},
     queue::Order,
 };
 use willow_model::bugs::{self, Bug};
@@ -9,6 +10,7 @@ use willow_model::bugs::{self, Bug};
 use super::{
     contention::{Workers, orders},
     polls::request,
+    starvation::light_requests,
 };
 use crate::support::{
     check_replay_and_restore,
@@ -57,6 +59,58 @@ fn failure_184_a_polled_item_loses_only_one_period() {
     let periods = [8, 1].map(|weight| period_of_start(weight, &Order::Priority, None));
     bugs::switch(None);
     assert_eq!(periods, [None, None]);
+}
+
+/// Sends a request until it is refused, at `most` so often, and returns how often it was allowed.
+fn use_up(bench: &mut Bench, request: &Command, most: usize) -> usize {
+    let is_allowed = |_: &usize| match bench.apply(request.clone()) {
+        Ok(Outcome::Limit(limiter::Outcome::Checked(checked))) => checked.is_allowed(),
+        reply => reply.is_ok(),
+    };
+    (0..most).take_while(is_allowed).count()
+}
+
+/// How many requests are allowed in each window, up to that in which the polled item starts. At first, another item has `used` the quota.
+fn requests_before_start(limit: Limit, (used, weight): (u32, u32), rival: &Command) -> Vec<usize> {
+    let mut bench = Bench::new(config());
+    bench.rule_with("quota", "api=llm", limit);
+    bench.logged.pass(HOUR_MS - bench.logged.now_ms % HOUR_MS);
+    bench.enqueue(with(item("api=llm kind=first", "first"), |it| it.weight = Some(used)));
+    bench.take(request("first", &Order::Priority, 0));
+    bench.enqueue(with(item("api=llm kind=polled", "polled"), |it| it.weight = Some(weight)));
+    let (first, mut allowed) = (bench.logged.now_ms / HOUR_MS, Vec::new());
+    while allowed.len() < 5 && bench.take(request("polled", &Order::Priority, 0)).is_empty() {
+        bench.logged.pass(POLL_EVERY_MS);
+        allowed.resize((bench.logged.now_ms / HOUR_MS - first) as usize + 1, 0);
+        // One at a time in the first window, so that polls come in between.
+        let count = use_up(&mut bench, rival, if allowed.len() == 1 { 1 } else { 20 });
+        *allowed.last_mut().expect("it has been resized") += count;
+    }
+    check_replay_and_restore(&mut bench.logged, u64::from(weight));
+    allowed
+}
+
+#[test]
+fn failure_187_a_polled_item_loses_only_one_period_to_increments_and_checks() {
+    let hourly = Limit::each(CalendarPeriod::Hour, Some(10));
+    for rival in light_requests() {
+        for limit in [hourly, Limit::new(Some(10), Some(HOUR_MS))] {
+            assert_eq!(requests_before_start(limit, (10, 8), &rival), [0, 10, 2], "{limit:?}, {rival:?}");
+            assert_eq!(requests_before_start(limit, (10, 1), &rival), [0, 10, 9], "{limit:?}, {rival:?}");
+        }
+        bugs::switch(Some(Bug::IncrementsTakeEachPeriod));
+        let allowed = requests_before_start(hourly, (10, 8), &rival);
+        bugs::switch(None);
+        assert_eq!(allowed, [0, 10, 10, 10, 10]);
+    }
+}
+
+#[test]
+fn increments_and_checks_get_the_rest_of_a_period_that_is_too_little_for_a_reservation() {
+    for rival in light_requests() {
+        let allowed = requests_before_start(Limit::each(CalendarPeriod::Hour, Some(10)), (5, 8), &rival);
+        assert_eq!(allowed, [5, 2], "{rival:?}");
+    }
 }
 
 #[test]

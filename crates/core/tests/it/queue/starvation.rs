@@ -131,7 +131,7 @@ fn scenarios() -> impl Iterator<Item = Scenario> {
 }
 
 /// A check and an increment of one unit under `api=llm`.
-fn light_requests() -> [Command; 2] {
+pub(super) fn light_requests() -> [Command; 2] {
     let (key_values, (hold_ttl_ms, wait_ms, owner, within, costs)) = (kv("api=llm"), Default::default());
     let entries =
         vec![CheckEntry { key_values: key_values.clone(), amount: 1, costs: Default::default(), is_used: false }];

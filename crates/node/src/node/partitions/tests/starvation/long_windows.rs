@@ -22,11 +22,6 @@ impl Quota {
         }
         let pool = &mut load.pools[0];
         (pool.window_ms, pool.job_ms) = (Some(WINDOW_MS), 100);
-        // Nothing tells a light item without a waiting worker that holds have passed it.
-        let is_unnoticed = load.weight == 1 && !matches!(load.asker, Asker::Waits | Asker::Hold);
-        if is_unnoticed && matches!(pool.rivals, Rivals::Holds { .. }) {
-            pool.rivals = items_of(0).rivals;
-        }
         if let Rivals::Items { weight, .. } = &mut pool.rivals {
             *weight = 1;
         }
