@@ -20,7 +20,6 @@ mod fan_in;
 mod keys;
 mod player;
 mod random;
-mod reservations;
 mod stage;
 mod usage;
 pub mod what_if;

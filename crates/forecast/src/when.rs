@@ -207,7 +207,7 @@ impl<'a> Future<'a> {
         }
     }
 
-    /// The buckets in which the runs have started at once what waits behind a [reservation](crate::reservations).
+    /// The buckets in which the runs have started at once what waits behind a reservation.
     fn reserved_for_unknown_work(&self, starts: &[Vec<u64>]) -> BTreeSet<&'a KeyValues> {
         let started = self.items.iter().zip(&self.tasks).zip(starts).filter(|((_, task), starts)| {
             task.is_wanted && starts.get(starts.len() / 2).is_some_and(|ms| *ms <= self.workload.now_ms)

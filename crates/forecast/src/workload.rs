@@ -1,6 +1,8 @@
 //! A bounded copy of the state that determines when work starts. It is made by ordinary reads, one after the other, so the state
 //! may change in between. Later reads win: an item that was seen waiting and then in flight counts as in flight.
 
+mod reservations;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use willow_core::{
@@ -22,10 +24,8 @@ use willow_model::{
 };
 use willow_query::{Filter, Query, eval::pattern_matches};
 
-use crate::{
-    reservations::{BehindReservation, behind_reservations},
-    usage::UsageRatios,
-};
+use self::reservations::{BehindReservation, behind_reservations};
+use crate::usage::UsageRatios;
 
 const PAGE: usize = PAGE_LIMIT as usize;
 /// Waiting items of a queue that are copied, and as many in flight. The highest-priority ones come first.

@@ -11,7 +11,7 @@ use willow_core::{
 };
 use willow_model::{Id, KeyValues};
 
-use crate::workload::{QueueCopy, Source};
+use super::{QueueCopy, Source};
 
 /// The first channels of a queue that are examined.
 const CHANNELS_MAX: usize = 16;
@@ -24,7 +24,7 @@ pub(crate) struct BehindReservation {
     pub(crate) bucket: KeyValues,
 }
 
-pub(crate) async fn behind_reservations<S: Source>(source: &S, queue: &QueueCopy) -> Vec<BehindReservation> {
+pub(super) async fn behind_reservations<S: Source>(source: &S, queue: &QueueCopy) -> Vec<BehindReservation> {
     let (mut examined, mut found) = (BTreeSet::new(), Vec::new());
     for item in queue.waiting.iter().filter(|item| item.state == ItemState::Waiting) {
         if examined.len() == CHANNELS_MAX || !examined.insert(item.channel) {
