@@ -296,6 +296,8 @@ pub enum Bug {
     AnsweredWorkerLosesTurn,
     /// Limiter: a polled item does not hear that increments or checks have taken the capacity of a long window.
     IncrementsTakeEachPeriod,
+    /// Limiter: an item reserves although it does not fit beside what its own share keeps starting.
+    OwnShareBlocksReservation,
 }
 
 impl Bug {

@@ -162,6 +162,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::NewcomerTakesLoan
         | Bug::AnsweredWorkerLosesTurn
         | Bug::IncrementsTakeEachPeriod
+        | Bug::OwnShareBlocksReservation
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

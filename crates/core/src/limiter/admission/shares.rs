@@ -17,7 +17,11 @@
 //! **Wait queues.** A waiter that its rule blocks also stands in the wait queue of its share's bucket. This wait queue is never
 //! served. It only says who is the first of this share.
 
-use willow_model::{KeyValues, encoding::ENCODED_ANY};
+use willow_model::{
+    KeyValues,
+    bugs::{self, Bug},
+    encoding::ENCODED_ANY,
+};
 
 use super::{
     denial::clamp,
@@ -445,7 +449,8 @@ impl Limiter {
         })
     }
 
-    /// Whether a request does not fit beside what other shares use of their guarantees. They pass any reservation, so it might never fill.
+    /// Whether a request does not fit beside what shares use of their guarantees. They pass any reservation, so it might never fill.
+    /// Its own share does not if the guarantee covers the request.
     pub(crate) fn is_crowded_out(&self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) -> bool {
         let target = self.target_for(key_values, demand, cx.now_ms);
         target.limits.iter().filter(|applied| applied.is_in_force && applied.requested > 1).any(|applied| {
@@ -455,7 +460,10 @@ impl Limiter {
             let shares = self.share_buckets(self.buckets.get(bucket));
             let shares = shares.filter_map(|share| self.share_in_use(self.buckets.get(share), cx.now_ms));
             let kept = shares
-                .filter(|share| Some(share.limit) != own)
+                .filter(|share| {
+                    Some(share.limit) != own
+                        || applied.requested > share.guarantee && !bugs::is_on(Bug::OwnShareBlocksReservation)
+                })
                 .map(|share| u128::from(share.guarantee - share.rest()))
                 .sum();
             kept > 0

@@ -3,7 +3,10 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use willow_model::KeyValues;
+use willow_model::{
+    KeyValues,
+    bugs::{self, Bug},
+};
 
 use super::{claim::Denied, fairness::NEWCOMER};
 use crate::{
@@ -24,7 +27,7 @@ pub(crate) struct WholeBucket {
     pub(crate) id: BucketId,
     pub(crate) limit: Limit,
     /// The bucket itself and those of its shares, each with the most for which it can reserve. More would never fit, or not beside what
-    /// other shares use of their guarantees.
+    /// shares use of their guarantees.
     pub(crate) parts: Arc<[(BucketId, u64)]>,
     /// What the request counts here.
     pub(crate) amount: u64,
@@ -186,18 +189,23 @@ impl Limiter {
 
     fn whole_bucket(&self, limit: LimitRef, values: &[u8], amount: u64, cx: &mut Context) -> WholeBucket {
         let id = self.derive_bucket_id(limit, values);
-        let mut used_of_guarantees = vec![(id, 0)];
+        let mut used_of_guarantees = vec![(id, 0, 0)];
         if let LimitRef::Rule(rule) = limit {
             for slot in self.rule_set.shares_of(rule) {
                 cx.work.spend(1);
                 let (limit, share) = (LimitRef::Override(slot), self.rule_set.override_(slot));
                 let values = values_within(&self.rule_set.rule(rule).key_values, values, &share.key_values);
-                let used = self.used_at(limit, &values, cx.now_ms).min(share.guarantee.unwrap_or(0).into());
-                used_of_guarantees.push((self.derive_bucket_id(limit, &values), used));
+                let guarantee = share.guarantee.unwrap_or(0);
+                let used = self.used_at(limit, &values, cx.now_ms).min(guarantee.into());
+                used_of_guarantees.push((self.derive_bucket_id(limit, &values), used, guarantee));
             }
         }
-        let (terms, all) = (self.rule_set.terms(limit), used_of_guarantees.iter().map(|(_, used)| used).sum::<u128>());
-        let parts = used_of_guarantees.into_iter().map(|(part, own)| (part, terms.headroom(all - own).max(1)));
+        let (terms, all) =
+            (self.rule_set.terms(limit), used_of_guarantees.iter().map(|(_, used, _)| used).sum::<u128>());
+        let parts = used_of_guarantees.into_iter().map(|(part, own, guarantee)| {
+            let guarantee = if bugs::is_on(Bug::OwnShareBlocksReservation) { u64::MAX } else { guarantee };
+            (part, terms.headroom(all - own).min(guarantee).max(terms.headroom(all)).max(1))
+        });
         WholeBucket { id, limit: terms.limit, parts: parts.collect(), amount, is_guaranteed: false }
     }
 

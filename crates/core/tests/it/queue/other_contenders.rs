@@ -7,6 +7,7 @@ use willow_core::{
     limiter::{Increment, Limit, Selector},
     queue::{self, CreateQueue, Dequeue, Enqueue, Order},
 };
+use willow_model::bugs::{self, Bug};
 
 use super::contention::{Workers, add_share_of, deliveries_of, limited_to, orders, worker};
 use crate::support::{
@@ -189,6 +190,40 @@ fn an_item_that_never_fits_beside_a_busy_share_holds_no_other_back() {
         assert!(workers.starts.contains(&"small".to_owned()), "{is_owner_first}: {:?}", workers.starts);
         check_replay_and_restore(&mut workers.bench.logged, 1);
     }
+}
+
+/// What starts under a limit of 10 after an owner, which uses 1 of its guarantee of 2, has added an item of this weight.
+fn starts_beside_item_of_owner(weight: u32) -> Vec<String> {
+    let mut bench = limited_to(10);
+    add_share_of(&mut bench, "team=owner", 2);
+    let of_kind = |kind: &str| Dequeue {
+        query: worker(&format!("kind = {kind:?}"), Order::Priority).query,
+        ..worker_of("own", &Order::Priority)
+    };
+    let add = |bench: &mut Bench, team: &str, kind: &str, weight| {
+        bench.enqueue(with(item(&format!("pool=db team={team} kind={kind}"), kind), |it| it.weight = Some(weight)))
+    };
+    for (team, kind) in [("owner", "own"), ("other", "long")] {
+        add(&mut bench, team, kind, 1);
+        assert_eq!(bench.take(of_kind(kind)).len(), 1);
+    }
+    let mut workers = Workers::new(bench, ["big", "small"].map(of_kind));
+    for (team, kind, weight) in [("owner", "big", weight), ("other", "small", 1)] {
+        add(&mut workers.bench, team, kind, weight);
+        workers.receive();
+    }
+    check_replay_and_restore(&mut workers.bench.logged, 1);
+    workers.starts
+}
+
+#[test]
+fn failure_188_an_item_that_never_fits_beside_its_own_share_holds_no_borrower_back() {
+    assert_eq!(starts_beside_item_of_owner(10), ["small"]);
+    assert_eq!(starts_beside_item_of_owner(9), [""; 0], "it fits beside its share, and reserves");
+    bugs::switch(Some(Bug::OwnShareBlocksReservation));
+    let starts = starts_beside_item_of_owner(10);
+    bugs::switch(None);
+    assert_eq!(starts, [""; 0]);
 }
 
 #[test]
