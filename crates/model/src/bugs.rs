@@ -294,7 +294,7 @@ pub enum Bug {
     NewcomerTakesLoan,
     /// Queue: a worker whose long wait has got another item does not count as one that polls.
     AnsweredWorkerLosesTurn,
-    /// Limiter: a polled item does not hear that increments or checks have taken the capacity of a long window.
+    /// Limiter: a polled item does not hear that increments, checks or other partitions have taken the capacity of a long window.
     IncrementsTakeEachPeriod,
     /// Limiter: an item reserves although it does not fit beside what its own share keeps starting.
     OwnShareBlocksReservation,

@@ -197,7 +197,7 @@ impl Limiter {
         self.note_overtaking(&target.limits, increment.age, cx);
         self.use_reclaimed(target, cx);
         self.note_overtaken_watches(&target.limits, cx);
-        self.note_long_windows(target, || demand.clone());
+        target.limits.iter().for_each(|applied| self.note_long_window(target, *applied, cx));
         let shadow_denied_by = self.count_shadow_denials(target, cx);
         let part = if increment.hold_ttl_ms.is_some() { Amounts::held } else { Amounts::free };
         let slot = self.add(target, part(demand.clone()), cx);

@@ -88,7 +88,7 @@ pub use crate::{
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use willow_model::{Id, KeyValues};
+use willow_model::Id;
 
 use crate::{
     Context, Feature, LogVersion, Reply, WaiterId,
@@ -136,8 +136,8 @@ pub struct Limiter {
     watch_events: Vec<admission::watch::WatchEvent>,
     /// See [`Limiter::note_overtaken_watches`].
     overtaken_watches: Vec<OvertakenWatch>,
-    /// See [`Limiter::note_long_windows`].
-    counted_in_long_windows: Vec<(KeyValues, Demand)>,
+    /// See [`Limiter::take_used_long_windows`].
+    used_long_windows: Vec<WholeBucket>,
     /// See [`Limiter::note_passed_watches`].
     passed_watches: Vec<PassedWatch>,
     /// Watched buckets whose jobs may have to be added or removed.

@@ -320,7 +320,7 @@ impl Limiter {
         for ((bucket, amount), terms) in loans.into_iter().zip(terms) {
             cx.work.spend(limits::STARTS_COST);
             if let Some(limit) = self.limit_of(&bucket).filter(|_| terms.is_passed) {
-                self.note_passed_elsewhere(self.derive_bucket_id(limit, &bucket.values), cx);
+                self.note_passed_elsewhere(limit, &bucket.values, cx);
             }
             if let Some(slot) = self.limit_of(&bucket).and_then(|limit| self.buckets.find(limit, &bucket.values)) {
                 self.mark_due(slot);

@@ -23,7 +23,10 @@ use crate::{
     context::jobs::Job,
     limiter::{
         BucketId, Demand, Limiter, WholeBucket,
-        state::{bucket::Bucket, rows::WatchedBucket},
+        state::{
+            bucket::Bucket,
+            rows::{LimitRef, WatchedBucket},
+        },
     },
     table::Slot,
     types::limit::Increment,
@@ -173,15 +176,26 @@ impl Limiter {
         }
     }
 
-    /// An increment or a check counts this. Under a long window, it may pass items that watch nothing, because their capacity has just returned.
-    pub(in crate::limiter) fn note_long_windows(&mut self, target: &Target, demand: impl FnOnce() -> Demand) {
-        if self.long_windows_of(target).next().is_some() && !bugs::is_on(Bug::IncrementsTakeEachPeriod) {
-            self.counted_in_long_windows.push((target.key_values.clone(), demand()));
+    /// An increment or a check counts `applied.requested`. Under a long window, it may pass items that watch nothing, because their capacity has
+    /// just returned.
+    pub(in crate::limiter) fn note_long_window(&mut self, target: &Target, applied: AppliedLimit, cx: &mut Context) {
+        if self.enforces_long_window(applied.limit) && applied.is_in_force && applied.requested > 0 {
+            let bucket = self.whole_bucket_of(target, applied, cx);
+            self.used_long_windows.push(bucket);
         }
     }
 
-    pub(crate) fn take_counted_in_long_windows(&mut self) -> Vec<(KeyValues, Demand)> {
-        std::mem::take(&mut self.counted_in_long_windows)
+    fn enforces_long_window(&self, limit: LimitRef) -> bool {
+        let terms = self.rule_set.terms(limit);
+        terms.limit.has_long_window()
+            && terms.denies()
+            && !self.has_plain_wait_queues
+            && !bugs::is_on(Bug::IncrementsTakeEachPeriod)
+    }
+
+    /// The buckets with long windows whose capacity increments, checks or other partitions have got.
+    pub(crate) fn take_used_long_windows(&mut self) -> Vec<WholeBucket> {
+        std::mem::take(&mut self.used_long_windows)
     }
 
     /// An increment is about to wait. Notes the watched buckets in which it counts, so that the queue can put an item ahead of it.
@@ -335,10 +349,16 @@ impl Limiter {
 
     /// Other partitions have got the capacity of a bucket, in unknown amounts. The next polls try its items, so that they can reserve.
     /// If the entry has no time, the lender says so again with a later loan.
-    pub(super) fn note_passed_elsewhere(&mut self, bucket: BucketId, cx: &mut Context) {
-        if !cx.work.is_spent() {
-            self.retry_watches(bucket, 1, cx);
-            self.overtaken_watches.push(OvertakenWatch { bucket, amount: OvertakenWatch::ELSEWHERE });
+    pub(super) fn note_passed_elsewhere(&mut self, limit: LimitRef, values: &[u8], cx: &mut Context) {
+        if cx.work.is_spent() {
+            return;
+        }
+        let bucket = self.derive_bucket_id(limit, values);
+        self.retry_watches(bucket, 1, cx);
+        self.overtaken_watches.push(OvertakenWatch { bucket, amount: OvertakenWatch::ELSEWHERE });
+        if self.enforces_long_window(limit) {
+            let whole = self.whole_bucket(limit, values, OvertakenWatch::ELSEWHERE, cx);
+            self.used_long_windows.push(whole);
         }
     }
 

@@ -114,22 +114,6 @@ impl Limiter {
         Some(self.whole_bucket(limit, &values, amount, cx))
     }
 
-    /// The buckets with [long windows](Limit::has_long_window) in which a request counts.
-    pub(crate) fn buckets_with_long_windows(
-        &self,
-        (key_values, demand): (&KeyValues, &Demand),
-        cx: &mut Context,
-    ) -> Vec<WholeBucket> {
-        let target = self.target_for(key_values, demand, cx.now_ms);
-        cx.work.spend(target.limits.len());
-        self.long_windows_of(&target).map(|applied| self.whole_bucket_of(&target, applied, cx)).collect()
-    }
-
-    pub(super) fn long_windows_of(&self, target: &Target) -> impl Iterator<Item = AppliedLimit> {
-        self.enforced(target)
-            .filter(|it| !self.has_plain_wait_queues && self.rule_set.terms(it.limit).limit.has_long_window())
-    }
-
     /// The limits that can deny a request.
     pub(super) fn enforced(&self, target: &Target) -> impl Iterator<Item = AppliedLimit> {
         let can_deny = |it: &AppliedLimit| it.is_in_force && it.requested > 0 && self.rule_set.terms(it.limit).denies();
@@ -187,7 +171,7 @@ impl Limiter {
         }
     }
 
-    fn whole_bucket(&self, limit: LimitRef, values: &[u8], amount: u64, cx: &mut Context) -> WholeBucket {
+    pub(super) fn whole_bucket(&self, limit: LimitRef, values: &[u8], amount: u64, cx: &mut Context) -> WholeBucket {
         let id = self.derive_bucket_id(limit, values);
         let mut used_of_guarantees = vec![(id, 0, 0)];
         if let LimitRef::Rule(rule) = limit {

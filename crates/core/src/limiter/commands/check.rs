@@ -155,6 +155,7 @@ impl Limiter {
                     starts.merge_smallest();
                 }
             });
+            self.note_long_window(&decision.targets[*first], AppliedLimit { requested: amount, ..*applied }, cx);
         }
         if checked.is_counted && (decision.is_allowed || bugs::is_on(Bug::RefusedCheckCounts)) {
             self.note_passed(&decision.buckets, cx);
@@ -162,11 +163,6 @@ impl Limiter {
             self.request_loans(&decision, cx);
         }
         self.note_reported(&decision.buckets, cx);
-        for (entry, target) in check.entries.iter().zip(&decision.targets) {
-            if checked.is_counted && (decision.is_allowed || entry.is_used) {
-                self.note_long_windows(target, || Demand::new(entry.amount, &entry.costs));
-            }
-        }
         Ok(Outcome::Checked(checked).into())
     }
 

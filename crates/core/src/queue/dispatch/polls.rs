@@ -13,7 +13,7 @@
 use std::cell::{Cell, LazyCell};
 
 use willow_model::{
-    Id, KeyValues,
+    Id,
     bugs::{self, Bug},
 };
 
@@ -28,7 +28,7 @@ use super::{
 use crate::{
     Context, WaiterId,
     context::work::Work,
-    limiter::{Demand, Limiter, WholeBucket},
+    limiter::{Limiter, WholeBucket},
     paging::draw::mix,
     queue::{
         Queues,
@@ -134,18 +134,15 @@ fn passed_released(
     oldest_unwanted(queues, ahead.map(|(_, other)| (0, other)).collect(), item, 1, cx)
 }
 
-/// An increment or a check has counted. Shows the channels that it has passed under long windows to the next polls.
-pub(super) fn show_passed_by_request(
+/// Increments, checks or other partitions have got capacity of a long window. The next polls try the channels that they have passed.
+pub(super) fn show_passed_in_window(
     queues: &mut Queues,
-    request: (&KeyValues, &Demand),
+    bucket: &WholeBucket,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
-    if are_all_empty(queues) || cx.work.is_spent() {
-        return;
-    }
-    for bucket in limiter.buckets_with_long_windows(request, cx) {
-        for passed in passed_under(queues, &bucket, None, cx) {
+    if !are_all_empty(queues) && !cx.work.is_spent() {
+        for passed in passed_under(queues, bucket, None, cx) {
             show_to_polls(queues, passed, bucket.amount, limiter);
         }
     }

@@ -22,7 +22,7 @@ use super::{
     open_sets::open_sets,
     oversized_items::start_oversized_rechecks,
     overtaking::reserve_before_increment,
-    polls::{keep_for_poll, show_passed_by_request},
+    polls::{keep_for_poll, show_passed_in_window},
     returning_workers::{keep_for_expected, regain_positions},
     sides::find_taker,
     take_items::Scope,
@@ -115,8 +115,8 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
             reserve_after_request(queues, overtaken, limiter, cx);
             is_done = false;
         }
-        for (key_values, demand) in limiter.take_counted_in_long_windows() {
-            show_passed_by_request(queues, (&key_values, &demand), limiter, cx);
+        for bucket in limiter.take_used_long_windows() {
+            show_passed_in_window(queues, &bucket, limiter, cx);
             is_done = false;
         }
         for passed in limiter.take_passed_watches() {
