@@ -298,6 +298,8 @@ pub enum Bug {
     IncrementsTakeEachPeriod,
     /// Limiter: an item reserves although it does not fit beside what its own share keeps starting.
     OwnShareBlocksReservation,
+    /// Lender: waiters that have lost a loan go first for ever, so a stream of them starves all other partitions.
+    StarvingWaitersAlwaysFirst,
 }
 
 impl Bug {

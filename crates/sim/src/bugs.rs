@@ -163,6 +163,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::AnsweredWorkerLosesTurn
         | Bug::IncrementsTakeEachPeriod
         | Bug::OwnShareBlocksReservation
+        | Bug::StarvingWaitersAlwaysFirst
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

@@ -10,7 +10,8 @@
 //! that alone, and its other work takes ordinary turns.
 //!
 //! Two reservations outlast a recall: what a partition keeps for a poll, and what a starving waiter needs while it waits for another
-//! bucket. Starving waiters go first, in the same order in all buckets, so the oldest gets all its loans.
+//! bucket. Starving waiters go first, in the same order in all buckets, so the oldest gets all its loans. A partition that has waited
+//! behind some goes before all later ones, because there may always be another.
 
 use std::ops::{
     ControlFlow::{self, Break, Continue},
@@ -26,6 +27,8 @@ pub(super) struct Borrower {
     pub(super) usage: BucketUsage,
     /// See [`LoanTerms::position`].
     pub(super) position: Option<u64>,
+    /// The `since_ms` of the last starving waiter that goes before it, if it has waited behind one since it was served.
+    pub(super) behind_starving_ms: Option<u64>,
     /// Whether it has had a need a moment ago. It has none while its items are shown to polls, or between two requests.
     pub(super) has_asked_lately: bool,
     /// Partitions without one are served in this order.
@@ -67,23 +70,23 @@ pub(super) fn serves_itself(usage: &BucketUsage) -> bool {
 pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
     let mut round = Round::new(borrowers);
     let mut requests = Vec::new();
-    for (at, &Borrower { usage, position, turn_ms, .. }) in borrowers.iter().enumerate() {
-        let starving = usage.starving_elsewhere();
+    for (at, &Borrower { usage, position, behind_starving_ms, turn_ms, .. }) in borrowers.iter().enumerate() {
+        let (starving, behind_ms) = (usage.starving_elsewhere(), behind_starving_ms.unwrap_or(u64::MAX));
         let turn = match (usage.starving.filter(|_| starving.is_none()), position) {
-            (Some(waiter), _) => Turn::Starving(waiter.since_ms),
+            (Some(waiter), _) => (waiter.since_ms, Turn::Starving),
             (None, Some(position)) if usage.kept == 0 && !bugs::is_on(Bug::NewcomerTakesLoan) => {
-                Turn::Waiting(position, turn_ms)
+                (behind_ms, Turn::Waiting(position, turn_ms))
             }
-            (None, _) => Turn::Ordinary(turn_ms),
+            (None, _) => (behind_ms, Turn::Ordinary(turn_ms)),
         };
         requests.extend((usage.need > 0).then_some((turn, at, usage.need)));
-        requests.extend(starving.map(|it| (Turn::Starving(it.since_ms), at, usage.kept.saturating_add(it.amount))));
+        requests.extend(starving.map(|it| ((it.since_ms, Turn::Starving), at, usage.kept.saturating_add(it.amount))));
     }
     requests.retain(|(.., need)| *need <= round.obtainable);
     requests.sort_unstable();
-    let held_back = requests.iter().enumerate().find(|(done, (turn, at, need))| {
+    let held_back = requests.iter().enumerate().find(|(done, ((_, turn), at, need))| {
         let step = match turn {
-            Turn::Starving(_) if borrowers[*at].usage.starving_elsewhere().is_some() => round.reserve(*at, *need),
+            Turn::Starving if borrowers[*at].usage.starving_elsewhere().is_some() => round.reserve(*at, *need),
             _ => round.serve(*at, *need, &requests[done + 1..]),
         };
         step.is_break()
@@ -93,13 +96,13 @@ pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Turn {
-    Starving(u64),
+    Starving,
     Waiting(u64, u64),
     Ordinary(u64),
 }
 
-/// The index of a borrower, and its need.
-type Request = (Turn, usize, u64);
+/// Its order among the starving waiters and its turn there, the index of its borrower, and its need.
+type Request = ((u64, Turn), usize, u64);
 
 /// What a round has decided for one borrower.
 struct Part {
@@ -369,6 +372,7 @@ mod tests {
                 let mix = it.turn_ms + it.usage.used;
                 it.usage.starving = (mix % 3 == 0).then(|| starving(mix, 1 + mix % 5, mix % 2 == 0));
                 it.waits_for_items_elsewhere = mix % 4 == 0;
+                it.behind_starving_ms = (mix % 5 < 2).then_some(it.turn_ms);
             }
             let before = borrowers.iter().map(|it| it.usage.loan.max(it.usage.used));
             let after: u64 = before.clone().zip(amounts(&borrowers)).map(|(before, loan)| before.max(loan)).sum();

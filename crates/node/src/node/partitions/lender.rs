@@ -99,6 +99,8 @@ struct Grant {
     position: Option<u64>,
     /// When it last had a need, or was first looked at.
     asked_ms: u64,
+    /// See [`Borrower::behind_starving_ms`].
+    behind_starving_ms: Option<u64>,
 }
 
 /// The result of an exchange.
@@ -222,6 +224,7 @@ impl Lender {
     fn decide(&mut self, bucket: &GlobalBucket, now_ms: u64) {
         let known = self.accounts.iter_mut().filter_map(|account| account.buckets.get_mut(bucket));
         known.filter(|(usage, grant)| usage.need > 0 || grant.asked_ms == 0).for_each(|(_, it)| it.asked_ms = now_ms);
+        self.note_starving(bucket);
         let terms = self.accounts.iter().filter(|account| account.is_current).find_map(|account| {
             let (limits_defined, usage) = (account.report.as_ref()?.limits_defined?, account.buckets.get(bucket)?.0);
             Some(Terms { limits_defined, usage, now_ms, exchange_ms: self.exchange_ms as u64 })
@@ -246,6 +249,7 @@ impl Lender {
                 None if loan.amount > usage.loan || meets_need => {
                     (usage.need, grant.at_ms, grant.is_unused) = (0, now_ms, true);
                     (grant.is_for_item, grant.position) = (usage.is_need_of_item, borrower.position);
+                    grant.behind_starving_ms = None;
                 }
                 _ => {}
             }
@@ -257,16 +261,31 @@ impl Lender {
         }
     }
 
-    /// See [`Borrower::waits_for_items_elsewhere`]. An older starving waiter may do so in its turn.
+    /// Puts the partitions that begin to wait behind the present starving waiters.
+    fn note_starving(&mut self, bucket: &GlobalBucket) {
+        let known = self.accounts.iter().filter(|it| !it.is_down).filter_map(|it| it.buckets.get(bucket));
+        let last_ms = known.filter_map(|(usage, _)| Some(usage.starving?.since_ms)).max();
+        let last_ms = last_ms.filter(|_| !bugs::is_on(Bug::StarvingWaitersAlwaysFirst));
+        let known = self.accounts.iter_mut().filter_map(|account| account.buckets.get_mut(bucket));
+        for (usage, grant) in known.filter(|(usage, _)| usage.need > 0) {
+            grant.behind_starving_ms = grant.behind_starving_ms.or(last_ms).filter(|_| !serves_itself(usage));
+        }
+    }
+
+    /// See [`Borrower::waits_for_items_elsewhere`]. Whoever goes before it may do so in its turn.
     fn waits_for_items(&self, account: &Account, starving: Starving) -> bool {
         let short = account.report.iter().flat_map(|report| &report.short);
         let mut known = short.filter_map(|bucket| Some((bucket, account.buckets.get(bucket)?.0)));
         let Some((bucket, own)) = known.find(|(_, usage)| usage.id == starving.blocked_by) else {
             return starving.waits_for_own_items;
         };
-        let mut all = self.accounts.iter().filter_map(|it| it.buckets.get(bucket)).map(|(usage, _)| usage);
-        own.waits_for_items(all.clone().map(|it| it.used_by_items).fold(0, u64::saturating_add))
-            || all.any(|it| it.starving.is_some_and(|other| other.since_ms < starving.since_ms))
+        let mut all = self.accounts.iter().filter_map(|it| it.buckets.get(bucket));
+        let is_earlier = |since_ms: u64| since_ms < starving.since_ms;
+        own.waits_for_items(all.clone().map(|(it, _)| it.used_by_items).fold(0, u64::saturating_add))
+            || all.any(|(other, grant)| {
+                other.starving.is_some_and(|it| is_earlier(it.since_ms))
+                    || other.need > 0 && grant.behind_starving_ms.is_some_and(is_earlier)
+            })
     }
 }
 
@@ -338,6 +357,7 @@ impl Account {
         (report.limits_defined == Some(terms.limits_defined)).then_some(Borrower {
             usage: if self.is_down { BucketUsage { need: 0, starving: None, ..usage } } else { usage },
             position: position.filter(|_| !forgets),
+            behind_starving_ms: grant.behind_starving_ms,
             has_asked_lately: terms.now_ms < grant.asked_ms + POSITION_KEPT_MS,
             turn_ms: 1 + served_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64,
             increments_turn_ms: grant.for_increments_ms,

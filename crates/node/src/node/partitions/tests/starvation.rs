@@ -2,6 +2,7 @@
 //! same, while other partitions take whatever becomes free.
 
 mod long_windows;
+mod mixed;
 
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime as _;
