@@ -300,6 +300,8 @@ pub enum Bug {
     OwnShareBlocksReservation,
     /// Lender: waiters that have lost a loan go first for ever, so a stream of them starves all other partitions.
     StarvingWaitersAlwaysFirst,
+    /// Limiter: a void loan is not renewed for a starving waiter while that waits for another limit.
+    ReservedLoanStaysVoid,
 }
 
 impl Bug {

@@ -164,6 +164,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::IncrementsTakeEachPeriod
         | Bug::OwnShareBlocksReservation
         | Bug::StarvingWaitersAlwaysFirst
+        | Bug::ReservedLoanStaysVoid
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

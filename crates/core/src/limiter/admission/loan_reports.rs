@@ -229,7 +229,8 @@ impl Limiter {
             let is_global = self.is_global(*limit);
             let bucket = self.buckets.get(slot);
             let is_held_back = || self.protected_in(bucket).is_some() && self.increment_need(bucket, None).is_some();
-            if is_global && (self.loan_needed(slot, now_ms, &mut |_| true).is_some() || is_held_back()) {
+            let is_needed = || self.loan_needed(slot, now_ms, &mut |_| true).is_some();
+            if is_global && (is_needed() || is_held_back() || self.starves_without_loan(bucket, now_ms)) {
                 short.push(self.global_bucket(*limit, values));
             }
             // These bytes sort after all values, so the other buckets of a local limit are skipped.
@@ -269,6 +270,13 @@ impl Limiter {
         let loan = self.loan(&self.global_bucket(bucket.limit, &bucket.values));
         let is_covered = self.used_in(bucket, now_ms) + u128::from(kept) <= loan.into();
         (!is_covered && self.rule_set.terms(bucket.limit).could_fit(kept)).then_some(kept)
+    }
+
+    /// Whether a starving waiter reserves capacity that no loan covers. If no other partition wants the bucket, nothing else renews a void loan.
+    fn starves_without_loan(&self, bucket: &Bucket, now_ms: u64) -> bool {
+        let starving = self.starving_in(bucket, now_ms, &mut |_| true).filter(|it| it.blocked_by.is_some());
+        starving.is_some_and(|it| self.loan(&self.global_bucket(bucket.limit, &bucket.values)) < it.amount)
+            && !bugs::is_on(Bug::ReservedLoanStaysVoid)
     }
 
     fn increment_need(&self, bucket: &Bucket, protected: Option<u64>) -> Option<u64> {

@@ -125,3 +125,16 @@ fn failure_189_a_stream_of_starving_waiters_starves_no_other_partition() {
         });
     }
 }
+
+#[test]
+fn failure_190_a_void_loan_is_renewed_for_a_starving_waiter() {
+    let holds = Clients { asker: Asker::Hold, limits: 0b10, weight: 1, tenant: 0, count: 3, job_ms: 600 };
+    let pools = vec![items_of(1), Pool { window_ms: Some(3_000), ..items_of(1) }];
+    let load = Load { pools, event: Some(Event::RulesChange), order: Order::Priority, ..Load::random(0) };
+    for asker in [Asker::Waits, Asker::Polls { every_ms: 4_000 }] {
+        let clients = [holds, Clients { asker, limits: 0b11, weight: LIMIT, count: 1, ..holds }];
+        catches(&[Bug::ReservedLoanStaysVoid], || async {
+            Box::pin(slowest_ms(load.clone(), &clients, 180_000)).await.is_ok()
+        });
+    }
+}
