@@ -302,6 +302,8 @@ pub enum Bug {
     StarvingWaitersAlwaysFirst,
     /// Limiter: a void loan is not renewed for a starving waiter while that waits for another limit.
     ReservedLoanStaysVoid,
+    /// Partitions: a worker without a filter loses its position in all but one partition when its connection is lost.
+    CopyLosesPosition,
 }
 
 impl Bug {

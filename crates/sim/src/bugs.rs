@@ -165,6 +165,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::OwnShareBlocksReservation
         | Bug::StarvingWaitersAlwaysFirst
         | Bug::ReservedLoanStaysVoid
+        | Bug::CopyLosesPosition
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

@@ -83,9 +83,8 @@ impl NewCommand {
         reporter: impl FnOnce() -> Arc<dyn CallerGoneReporter>,
     ) -> Receipt {
         let Some(Request { id, call, .. }) = command.granting_request() else { return Receipt::default() };
-        // The copy of a wait keeps no position. Otherwise, its end would need another log entry.
         let is_deferrable = command.is_deferrable();
-        let gone = CallerGone { request: id, call: gone_call(call), for_good: is_gone_for_good || is_deferrable };
+        let gone = CallerGone { request: id, call: gone_call(call), for_good: is_gone_for_good };
         Receipt::new(GoneCaller { space: command.envelope.space, gone, is_deferrable }, reporter())
     }
 }
@@ -175,17 +174,10 @@ impl Group {
         let (envelope, is_leader) = (encoded.bytes().clone(), self.leader.is_this_node());
         let to = Destination::Here(Arc::clone(self));
         let receipt = NewCommand::receipt(&encoded, CallId::whole, is_unnamed, || to.reporter_of(&encoded));
-        let was_attempted = is_leader;
-        let mut command = RoutedCommand {
-            to,
-            envelope,
-            is_retryable,
-            moved_to: None,
-            was_attempted,
-            receipt,
-            caller,
-            is_left: Arc::default(),
-        };
+        let (was_attempted, is_left) = (is_leader, Arc::default());
+        let receipt = receipt.ending_copy_unless(&is_left);
+        let mut command =
+            RoutedCommand { to, envelope, is_retryable, moved_to: None, was_attempted, receipt, caller, is_left };
         if is_leader {
             match self.propose_here(encoded, caller).await {
                 Ok(CommandAnswer::Done(outcome)) => return Ok(Proposed::Done(outcome, command.receipt)),
@@ -221,7 +213,8 @@ impl Group {
         caller: Caller,
     ) -> Result<CommandAnswer, ProposeError> {
         let (sender, answer) = oneshot::channel();
-        let receipt = self.receipt(&encoded, |call| call, false);
+        // The copy of a wait that ends before it is in the log has no position to keep.
+        let receipt = self.receipt(&encoded, |call| call, encoded.is_deferrable());
         if let Some(claimed) = self.proposer.push(caller, encoded, AnswerSender::new(sender, receipt)) {
             self.propose_on_this_thread(claimed);
         }
@@ -332,17 +325,10 @@ impl Destination {
         let receipt =
             NewCommand::receipt(&encoded, CallId::whole, request_id.is_none_or(|id| id.is_unnamed()), reporter);
         let envelope = encoded.bytes().clone();
-        let (moved_to, was_attempted) = (None, false);
-        let command = RoutedCommand {
-            to: self,
-            envelope,
-            is_retryable,
-            moved_to,
-            was_attempted,
-            receipt,
-            caller,
-            is_left: Arc::default(),
-        };
+        let (moved_to, was_attempted, is_left) = (None, false, Arc::default());
+        let receipt = receipt.ending_copy_unless(&is_left);
+        let command =
+            RoutedCommand { to: self, envelope, is_retryable, moved_to, was_attempted, receipt, caller, is_left };
         command.send(may_wait).await
     }
 }

@@ -73,13 +73,36 @@ impl PendingOutcome {
         None
     }
 
-    /// Waits for the outcome as a part of a larger command, whose caller may leave.
-    pub(crate) async fn left_with(mut self, is_left: &AtomicBool) -> Result<(Outcome, Receipt), ProposeError> {
-        std::future::poll_fn(|cx| {
-            self.is_left.store(is_left.load(Ordering::Relaxed), Ordering::Relaxed);
-            self.outcome.as_mut().poll(cx)
+    /// Waits for the outcome as a part of a larger command, whose caller may leave. If this is dropped before that command `is_over`,
+    /// its caller has left, too.
+    pub(crate) async fn left_with(
+        self,
+        is_left: &AtomicBool,
+        is_over: &AtomicBool,
+    ) -> Result<(Outcome, Receipt), ProposeError> {
+        let mut part = Part { pending: self, is_over: Some(is_over) };
+        let outcome = std::future::poll_fn(|cx| {
+            part.pending.is_left.store(is_left.load(Ordering::Relaxed), Ordering::Relaxed);
+            part.pending.outcome.as_mut().poll(cx)
         })
-        .await
+        .await;
+        part.is_over = None;
+        outcome
+    }
+}
+
+/// Tells the receipt of a wait why it is dropped.
+struct Part<'a> {
+    pending: PendingOutcome,
+    /// `None` once it has its outcome.
+    is_over: Option<&'a AtomicBool>,
+}
+
+impl Drop for Part<'_> {
+    fn drop(&mut self) {
+        if let Some(is_over) = self.is_over {
+            self.pending.is_left.store(!is_over.load(Ordering::Relaxed), Ordering::Relaxed);
+        }
     }
 }
 

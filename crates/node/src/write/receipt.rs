@@ -1,9 +1,11 @@
 //! Makes sure that the log knows of callers who went away before they had their answer.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use willow_core::command::CallerGone;
 use willow_core::{Outcome, SpaceNumber};
+use willow_model::bugs::{self, Bug};
 
 use crate::ProposeError;
 
@@ -38,13 +40,22 @@ pub struct Receipt {
     unreported: Option<(GoneCaller, Arc<dyn CallerGoneReporter>)>,
     /// An attempt ended without an answer, so it may have had an effect.
     may_have_effect: bool,
+    /// For the copy of a wait: whether its caller has left, and may retry. See [`Receipt::ending_copy_unless`].
+    is_left: Option<Arc<AtomicBool>>,
     /// That of another part of the answer.
     next: Option<Box<Self>>,
 }
 
 impl Receipt {
     pub(crate) fn new(gone: GoneCaller, reporter: Arc<dyn CallerGoneReporter>) -> Self {
-        Self { unreported: Some((gone, reporter)), may_have_effect: false, next: None }
+        Self { unreported: Some((gone, reporter)), may_have_effect: false, is_left: None, next: None }
+    }
+
+    /// The copy of a wait is mostly dropped because another partition has answered. It then keeps no position, whose end would need
+    /// another log entry. It keeps one if it has failed, or if its caller has left.
+    pub(crate) fn ending_copy_unless(mut self, is_left: &Arc<AtomicBool>) -> Self {
+        self.is_left = self.unreported.as_ref().filter(|(gone, _)| gone.is_deferrable).map(|_| Arc::clone(is_left));
+        self
     }
 
     /// The caller has its answer.
@@ -97,6 +108,7 @@ impl Receipt {
                 Ok((outcome, self))
             }
             Err(error) => {
+                self.is_left = None;
                 if error.had_no_effect() && !self.may_have_effect {
                     self.received();
                 }
@@ -108,7 +120,9 @@ impl Receipt {
 
 impl Drop for Receipt {
     fn drop(&mut self) {
-        if let Some((gone, reporter)) = self.unreported.take() {
+        if let Some((mut gone, reporter)) = self.unreported.take() {
+            let ends = |is_left: &AtomicBool| !is_left.load(Ordering::Relaxed) || bugs::is_on(Bug::CopyLosesPosition);
+            gone.gone.for_good |= self.is_left.as_deref().is_some_and(ends);
             reporter.report(gone);
         }
     }

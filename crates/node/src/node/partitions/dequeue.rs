@@ -11,6 +11,8 @@
 //! The anchor records every request, and this record moves with its hash. So a retry is recognized, and looks for its items first.
 //! Attempts that overlap may still take items in different partitions. All but one give theirs back in step 4.
 
+use std::sync::atomic::Ordering;
+
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use willow_core::{
     Command, Feature, Outcome, Refusal, id_of,
@@ -263,6 +265,13 @@ impl Search<'_> {
             .enumerate()
             .map(|(at, partition)| self.wait_in(*partition, at > 0, until_ms))
             .collect();
+        self.call.is_over.store(false, Ordering::Relaxed);
+        let executed = self.first_answer(&mut waits).await;
+        self.call.is_over.store(true, Ordering::Relaxed);
+        executed
+    }
+
+    async fn first_answer(&self, waits: &mut FuturesUnordered<impl Future<Output = Executed>>) -> Executed {
         let mut last = None;
         // The others end at about the same time, but one that collects a batch may need longer.
         let grace_ms = self.dequeue.batch.as_ref().map_or(0, |batch| batch.fill_ms) + RETRY_MS;

@@ -87,6 +87,8 @@ pub(super) struct Call {
     identity: Option<(Right, Option<Box<str>>)>,
     /// Whether the caller has stopped waiting, and retries the request by itself.
     pub(super) is_left: Arc<AtomicBool>,
+    /// Whether its wait in several partitions has ended by itself, so that the remaining ones keep no position.
+    pub(super) is_over: Arc<AtomicBool>,
 }
 
 /// A part of a command.
@@ -114,7 +116,7 @@ impl Call {
             Command::OnBehalf(it) => (Some((it.right, it.name)), it.command),
             command => (None, command),
         };
-        (Self { request, caller, identity, is_left: Arc::default() }, command)
+        (Self { request, caller, identity, ..Self::default() }, command)
     }
 
     /// Fails if the caller retries by itself. It may have been refused since, so another attempt could take something for nobody.
@@ -316,7 +318,7 @@ impl Router {
         Box::pin(async move {
             let executed = match proposing.await {
                 Ok(Proposed::Done(outcome, receipt)) => Ok((outcome, receipt)),
-                Ok(Proposed::Waiting(pending)) => pending.left_with(&call.is_left).await,
+                Ok(Proposed::Waiting(pending)) => pending.left_with(&call.is_left, &call.is_over).await,
                 Err(error) => Err(error),
             };
             // The home also refuses definitions in this way, while others are paused.

@@ -18,3 +18,4 @@ mod starvation;
 mod times;
 mod twins;
 mod utilization;
+mod waiting_workers;

@@ -135,27 +135,6 @@ fn failure_177_workers_that_poll_too_rarely_do_not_take_turns_to_reserve() {
     catches(&[], || async { starts_beside_pollers(4, 12, 100_000).await >= 300 });
 }
 
-#[test]
-fn items_under_no_global_limit_go_to_the_worker_that_waits_longest() {
-    catches(&[], || async {
-        let (_cluster, shop) = &partitioned(1, 4).await;
-        shop.run(CreateRule { key_values: key_values("other=yes"), ..global(Limit::At(3)) }).await;
-        shop.run(Increment { key_values: key_values("other=yes tenant=t1"), ..hold(1, 5_000) }).await;
-        let worker = async |number: u32| {
-            sleep_ms(u64::from(number) * 100).await;
-            let delivery = deliveries(shop.run(only("", 60_000)).await).remove(0);
-            shop.number_of(&delivery).await == number
-        };
-        let producer = async {
-            for number in 0..8 {
-                sleep_ms(1_000).await;
-                shop.run(enqueue([(1, number)])).await;
-            }
-        };
-        join(join_all((0..8).map(worker)), producer).await.0.into_iter().all(|is_in_order| is_in_order)
-    });
-}
-
 /// Whether a heavy item goes before the light ones of another partition that came after it, in a failover. Its worker is away for so long.
 async fn keeps_turn_in_failover(away_ms: Option<u64>) -> bool {
     let mut is_first = true;
