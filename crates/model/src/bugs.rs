@@ -304,6 +304,8 @@ pub enum Bug {
     ReservedLoanStaysVoid,
     /// Partitions: a worker without a filter loses its position in all but one partition when its connection is lost.
     CopyLosesPosition,
+    /// Queue: channels that a third limit blocks count among the few that may reserve under two others.
+    BlockedChannelsGoFirst,
 }
 
 impl Bug {

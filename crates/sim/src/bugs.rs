@@ -166,6 +166,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::StarvingWaitersAlwaysFirst
         | Bug::ReservedLoanStaysVoid
         | Bug::CopyLosesPosition
+        | Bug::BlockedChannelsGoFirst
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

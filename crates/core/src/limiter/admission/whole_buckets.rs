@@ -103,8 +103,27 @@ impl Limiter {
             !shared.iter().any(|bucket| bucket.has(part, applied.requested))
         };
         let age = waiter.unwrap_or(NEWCOMER);
-        let applied = self.enforced(&target).filter(|it| !self.allows(&target, *it, age)).find(is_beside)?;
+        let blocking = self.enforced(&target).filter(|it| !self.allows(&target, *it, age)).filter(is_beside);
+        // Otherwise, it could move between two busy limits for as long as a third one blocks it.
+        let applied = blocking.min_by_key(|it| {
+            let terms = self.rule_set.terms(it.limit);
+            let lasts = (terms.could_fit(it.requested), !terms.limit.has_long_window());
+            Some(lasts).filter(|_| !bugs::is_on(Bug::BlockedChannelsGoFirst))
+        })?;
         Some(self.denial_by(applied, &target, cx))
+    }
+
+    /// Those of [`Limiter::buckets_to_watch`] that block a request. A global one may lack only a loan, unless others wait there.
+    pub(crate) fn blocking_buckets(&self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) -> Vec<BucketId> {
+        let target = self.target_for(key_values, demand, cx.now_ms);
+        cx.work.spend(target.limits.len());
+        let blocks = |it: &AppliedLimit| {
+            let is_known = !self.is_global(it.limit)
+                || self.is_behind(&target, *it, NEWCOMER)
+                || !self.rule_set.terms(it.limit).could_fit(it.requested);
+            is_known && !self.allows(&target, *it, NEWCOMER)
+        };
+        self.enforced(&target).filter(blocks).map(|applied| self.part_id(&target, applied)).collect()
     }
 
     /// The whole bucket to which a watched one belongs.

@@ -34,8 +34,8 @@ const RESERVING_MAX: usize = 4;
 /// The bucket that a channel has waited for, and the one that blocks it now, each with the amount that it needs there.
 pub(super) type Move = [(Id, u64); 2];
 
-/// Whether enough channels come before this one that wait for one of the two buckets, count in both, and are no heavier. They are served
-/// sooner or later, so each channel becomes the first. The consumer is that of the `picker`, or else a waiting one that wants the channel.
+/// Whether enough channels come before this one that wait for one of the two buckets, count in both, and are no heavier. No third limit
+/// blocks them that does not block this one. So they are served sooner or later, and each channel becomes the first. The consumer is that of the `picker`, or else a waiting one that wants the channel.
 pub(super) fn follows_alike(
     queues: &Queues,
     (slot, buckets): (Slot<Channel>, Move),
@@ -77,6 +77,10 @@ fn follows_alike_for(
         let is_no_heavier = buckets.iter().any(|(of, most)| *of == bucket && weight <= *most);
         channel.queue == picker.queue && is_no_heavier && rank(*other).is_some_and(|it| it < own)
     };
+    let blocking =
+        |slot, cx: &mut Context| limiter.blocking_buckets(&queues.counter_of(slot), &queues.demand_of(slot), cx);
+    let mut in_common = blocking(slot, cx);
+    in_common.extend(buckets.map(|(bucket, _)| bucket));
     let mut seen = BTreeSet::new();
     let mut alike = claiming.filter(is_ahead).chain(listed).filter(|other| seen.insert(*other)).filter(|&other| {
         cx.work.spend(picker.row_cost);
@@ -85,6 +89,9 @@ fn follows_alike_for(
         is_wanted && {
             let watched = limiter.buckets_to_watch(&queues.counter_of(other), &queues.demand_of(other), cx);
             buckets.iter().all(|(bucket, _)| watched.contains(bucket))
+                && (watched.len() == buckets.len()
+                    || blocking(other, cx).iter().all(|bucket| in_common.contains(bucket))
+                    || bugs::is_on(Bug::BlockedChannelsGoFirst))
         }
     });
     alike.nth(RESERVING_MAX - 1).is_some()
