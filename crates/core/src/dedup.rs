@@ -423,11 +423,13 @@ impl Dedup {
         }
     }
 
-    /// Whether the same request has been answered.
-    pub(crate) fn is_retry(&self, request: &Request) -> bool {
-        self.records
-            .by_key(&request.id)
-            .is_some_and(|it| it.command == request.command && matches!(it.answer, Answer::Known(_)))
+    /// Whether the same request has been answered. A dequeue that got nothing may come again with another query, because the
+    /// rights that narrow it have changed. Only its anchor has a record of it.
+    pub(crate) fn is_retry(&self, request: &Request, version: LogVersion) -> bool {
+        self.records.by_key(&request.id).is_some_and(|it| {
+            it.command == request.command && matches!(it.answer, Answer::Known(_))
+                || version.has(Feature::BestItemFirst) && it.got_nothing()
+        })
     }
 
     /// Whether a request has delivered this item, or is cancelled. In both cases, a retry takes nothing.

@@ -178,7 +178,9 @@ impl Space {
         self.check_route(route, &command)?;
         let Route { expects, is_copy, records_empty, borrow_ms, anchor, repeats } = route.unwrap_or_default();
         let anchored = request.filter(|_| anchor.is_some());
-        if let Some(retry) = anchored.filter(|it| self.dedup.is_retry(it) || self.dedup.is_contested(it.id)) {
+        if let Some(retry) =
+            anchored.filter(|it| self.dedup.is_retry(it, self.cx.version) || self.dedup.is_contested(it.id))
+        {
             self.contest(retry.id);
             return Ok(Outcome::Partition(PartitionOutcome::Repeated));
         }

@@ -90,3 +90,20 @@ fn a_retry_takes_again_if_the_chosen_answer_reached_no_worker() {
         in_flight(&shop).await == 8
     });
 }
+
+#[test]
+fn a_dequeue_that_got_nothing_can_be_retried_with_another_query() {
+    catches(&[], || async {
+        let (_cluster, shop) = partitioned(1, 4).await;
+        let narrowed = |query: &str| Dequeue { query: query.parse().unwrap(), ..dequeue(100) };
+        for request in (0..8).map(|number| format!("request {number}")) {
+            let take = async |query| deliveries(shop.try_run_as(&request, narrowed(query)).await.unwrap());
+            assert_eq!(take("pool = \"other\"").await, []);
+            shop.run(enqueue([(0, 1), (1, 2)])).await;
+            let taken = take("pool in [\"other\", \"all\"]").await;
+            let repeated = take("pool in [\"other\", \"all\"]").await;
+            assert_eq!((taken.len(), taken[0].item), (1, repeated[0].item));
+        }
+        in_flight(&shop).await == 8
+    });
+}
