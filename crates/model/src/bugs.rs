@@ -306,6 +306,12 @@ pub enum Bug {
     CopyLosesPosition,
     /// Queue: channels that a third limit blocks count among the few that may reserve under two others.
     BlockedChannelsGoFirst,
+    /// Queue: a claim that is not in turn takes the one position that all items have among waiting increments.
+    AnyClaimTakesPosition,
+    /// Limiter: a partition keeps its position among the others after a poll has got the capacity that was kept for it.
+    PollKeepsPosition,
+    /// Queue: a claim loses its position under a long window whenever another limit blocks it for a moment.
+    BlockedClaimLosesPosition,
 }
 
 impl Bug {

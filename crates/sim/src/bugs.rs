@@ -167,6 +167,9 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::ReservedLoanStaysVoid
         | Bug::CopyLosesPosition
         | Bug::BlockedChannelsGoFirst
+        | Bug::AnyClaimTakesPosition
+        | Bug::PollKeepsPosition
+        | Bug::BlockedClaimLosesPosition
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

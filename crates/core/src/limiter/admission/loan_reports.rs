@@ -178,7 +178,7 @@ impl Limiter {
         let window = self.starts_key(limit, &bucket.values, now_ms);
         let frees_ms = window.and_then(|(key, window)| self.starts.by_key(&key.id)?.starts.next_end_ms(window, now_ms));
         let awaited = slot.and_then(|slot| self.loan_needed(slot, now_ms, has_worker));
-        let (terms, requested) = (self.loan_terms(bucket), self.requested_loan(bucket, None, now_ms));
+        let (mut terms, requested) = (self.loan_terms(bucket), self.requested_loan(bucket, None, now_ms));
         let need = awaited
             .or_else(|| Some((self.requested_loan(bucket, terms.protected, now_ms)?, false)))
             .or_else(|| self.loan_needed(slot?, now_ms, &mut |_| true));
@@ -187,6 +187,9 @@ impl Limiter {
         let local = slot.filter(|_| has_details).map(|slot| self.buckets.get(slot));
         let (used, loan) = (self.used_of(limit, &bucket.values, now_ms), self.loan(bucket));
         let kept = local.and_then(|it| it.line.as_deref()).map_or(0, |line| clamp(line.kept.kept_from(NEWCOMER).0));
+        if terms.is_position_for_poll && kept == 0 && !bugs::is_on(Bug::PollKeepsPosition) {
+            (terms.position, terms.is_position_for_poll) = (None, false);
+        }
         let has_window = self.rule_set.terms(limit).limit.per_ms().is_some();
         Some(BucketUsage {
             used_by_items: local.filter(|_| !has_window).map_or(0, |bucket| bucket.used_by_items),

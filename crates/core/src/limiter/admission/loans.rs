@@ -133,6 +133,9 @@ pub struct LoanTerms {
     /// Its position among the partitions that are served in FIFO order. The partition stores it, so that it outlasts the lender and the loan.
     #[serde(rename = "+23 position")]
     pub position: Option<u64>,
+    /// Whether that position is only for what the partition keeps for a poll, and ends with it.
+    #[serde(rename = "+23 is_position_for_poll")]
+    pub is_position_for_poll: bool,
 }
 
 /// A restriction of a loan.
@@ -237,8 +240,13 @@ impl Limiter {
     }
 
     pub(super) fn loan_terms(&self, bucket: &GlobalBucket) -> LoanTerms {
-        let position = self.loans.by_key(bucket).and_then(|loan| loan.terms.position);
-        LoanTerms { position, ..self.valid_loan(bucket).map(|loan| loan.terms).unwrap_or_default() }
+        let LoanTerms { position, is_position_for_poll, .. } =
+            self.loans.by_key(bucket).map(|loan| loan.terms).unwrap_or_default();
+        LoanTerms {
+            position,
+            is_position_for_poll,
+            ..self.valid_loan(bucket).map(|loan| loan.terms).unwrap_or_default()
+        }
     }
 
     /// See [`LoanTerms::protected`].

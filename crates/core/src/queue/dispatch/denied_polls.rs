@@ -203,9 +203,9 @@ fn lose_turn(
     let may_be_heavier = limiter.is_borrowed(part)
         && matches!(channel.blocked_by, Some(BlockedBy::Limit { weight: 2.., .. }))
         && (channel.limit_history.as_ref().is_some_and(|history| history.changes > 0) || missed_polls(channel) > 1);
-    // Its claim from a wait was ready while the worker was away.
-    let was_ready = channel.limit_history.as_ref().is_some_and(|history| history.position.is_some());
-    let may_reserve = (is_at_once || may_be_heavier || was_ready)
+    // Its claim from a wait was ready while the worker was away, or another limit has blocked it for a while.
+    let has_position = channel.limit_history.as_ref().is_some_and(|history| history.position.is_some());
+    let may_reserve = (is_at_once || may_be_heavier || has_position)
         && claim_of(queues, slot).is_none()
         && queues.waiting_claims.has_room_in_turn();
     let would_reserve = note_lost_turn(queues, slot, part) || may_reserve;

@@ -109,9 +109,14 @@ fn check_other_limits(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Li
         .whole_bucket_around(history.bucket, 0, cx)
         .or_else(|| limiter.whole_bucket_around(before, 0, cx))
         .filter(|_| !stays);
+    let has_long_window = own.as_ref().is_some_and(|own| own.limit.has_long_window());
     if own.is_some_and(|own| move_if_blocked_beside(queues, slot, &[own], None, limiter, cx)) {
         let bucket = awaited_by(queues.channel_row(slot)).unwrap_or(history.bucket);
         queues.waiting_claims.withdraw(&mut queues.channels, slot, bucket);
+        // Whoever has got the last window may need the other limit, too, and then blocks it after each one.
+        if has_long_window && !bugs::is_on(Bug::BlockedClaimLosesPosition) {
+            queues.waiting_claims.update(&mut queues.channels, slot, |it| it.position = history.waiter);
+        }
         if may_preempt(queues, slot, limiter, cx) {
             open_sets_from(queues, (before, 1), limiter, cx);
         }

@@ -3,7 +3,8 @@
 //! ```text
 //!  the next side after the bucket's cursor that wants a channel of the list ──► its first one, in its own order
 //! ```
-//! Weights play no part. Cursors move only when an item starts in its turn, so a channel that has to wait stays the next one.
+//! Weights play no part. Cursors move only when an item starts in its turn or gets a position among increments, so a channel that has to wait
+//! stays the next one.
 
 use std::sync::Arc;
 
@@ -76,10 +77,19 @@ pub(super) fn queue_in_turn(queues: &Queues, bucket: &WholeBucket) -> Slot<Queue
     queues.cursors.last(&cursor_of_sides(bucket)).map_or(Slot::MIN, |last| queue_of(last.id.to_u128()))
 }
 
-/// The channel whose turn it is, of those that a waiting consumer wants.
-pub(super) fn next_in_turn(queues: &mut Queues, bucket: &WholeBucket, cx: &mut Context) -> Option<Slot<Channel>> {
+/// The channel whose turn it is, of those that a waiting consumer wants, and the seat of its side.
+pub(super) fn next_in_turn(
+    queues: &mut Queues,
+    bucket: &WholeBucket,
+    cx: &mut Context,
+) -> Option<(Slot<Channel>, Seat)> {
     let last = queues.cursors.last(&cursor_of_sides(bucket)).map_or(Seat::MAX, |last| last.id.to_u128());
-    first_head(queues, bucket, (last, None), None, cx).map(|head| head.channel)
+    first_head(queues, bucket, (last, None), None, cx).map(|head| (head.channel, head.seat))
+}
+
+/// The side with this seat has had its turn.
+pub(super) fn end_turn(queues: &mut Queues, bucket: &WholeBucket, seat: Seat, cx: &mut Context) {
+    queues.cursors.advance(cursor_of_sides(bucket), Stop::at(Id::from_u128(seat)), cx);
 }
 
 /// Compares the channel that a consumer is about to take with the list of one of its buckets.
@@ -164,8 +174,7 @@ fn first_head(
             return Some(head);
         }
         if cx.work.is_spent() {
-            let stop = Stop::at(Id::from_u128(asked.unwrap_or(seat)));
-            queues.cursors.advance(cursor_of_sides(bucket), stop, cx);
+            end_turn(queues, bucket, asked.unwrap_or(seat), cx);
             return None;
         }
         asked = Some(seat);

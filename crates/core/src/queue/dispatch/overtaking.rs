@@ -4,24 +4,27 @@
 //!  it is available        ──► it goes first: to this consumer instead, or to one of its own side
 //!  another limit blocks it ──► it moves to the list of that limit, and the channel after it is next
 //!  it lacks capacity      ──► its claim joins the wait queue, so free capacity adds up for it
-//!  none of this is possible ──► the item starts, and the channel has lost a turn. After ten, its claim joins the wait queue
+//!  none of this is possible ──► the item starts, and the channel has lost a turn. After ten, or one under a long window, its claim waits
 //! ```
 //! **No channel starves.** Each start under a bucket moves the turns on, or counts against the one channel that stays next. The Limiter
 //! serves every claim in the end. Increments and checks are no items, so they make the next channel reserve. For workers
 //! that do not wait, see [`super::polls`].
 
-use willow_model::Id;
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
+};
 
 use super::{
     blocked_lists::{are_all_empty, awaited_by, has_others},
     consumer_groups::Taker,
     denials::{Found, hold_back, may_wait_by_weight},
-    next_turn::{Asker, Entrant, next_in_turn, turn_of},
+    next_turn::{Asker, Entrant, end_turn, next_in_turn, turn_of},
     picker::{Picker, wants},
-    polls::{passed_under, show_to_polls},
+    polls::{has_waiting_worker, is_polled, passed_under, show_to_polls},
     returning_workers::reserve_for_absent,
-    sides::{Candidate, Side, find_taker, first_available, is_available},
-    waiting_claims::{claim_of, join_wait_queue, join_wait_queue_at, note_denial, note_lost_turn},
+    sides::{Candidate, Seat, Side, find_taker, first_available, is_available},
+    waiting_claims::{claim_of, join_wait_queue, join_wait_queue_at, note_denial, note_lost_turn, note_lost_window},
 };
 use crate::{
     Context, WaiterId,
@@ -56,7 +59,8 @@ pub(super) enum Verdict {
 #[derive(Debug, Default)]
 pub(super) struct Start {
     moves: Vec<(CursorName, Stop)>,
-    overtaken: Vec<Slot<Channel>>,
+    /// Each with whether that is under a long window.
+    overtaken: Vec<(Slot<Channel>, bool)>,
     /// Channels for which no worker waits, each with the amount that passes it.
     passed: Vec<(Slot<Channel>, u64)>,
     /// Whether its channel stays in its list. Otherwise, other sides would get all capacity that is left before it is tried again.
@@ -64,18 +68,20 @@ pub(super) struct Start {
 }
 
 impl Start {
-    fn overtakes(&mut self, rival: Slot<Channel>, moves: Vec<(CursorName, Stop)>) {
-        self.overtaken.push(rival);
+    fn overtakes(&mut self, rival: Slot<Channel>, bucket: &WholeBucket, moves: Vec<(CursorName, Stop)>) {
+        self.overtaken.push((rival, bucket.limit.has_long_window()));
         self.moves.extend(moves);
     }
 
     pub(super) fn note(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) {
         self.moves.into_iter().for_each(|(name, stop)| queues.cursors.advance(name, stop, cx));
         self.passed.into_iter().for_each(|(slot, amount)| show_to_polls(queues, slot, amount, limiter));
-        for slot in self.overtaken {
-            if let Some(bucket) = awaited_by(queues.channel_row(slot))
-                && note_lost_turn(queues, slot, bucket)
-            {
+        for (slot, has_lost_window) in self.overtaken {
+            let Some(bucket) = awaited_by(queues.channel_row(slot)) else { continue };
+            if has_lost_window && !bugs::is_on(Bug::AnyClaimTakesPosition) {
+                note_lost_window(queues, slot);
+            }
+            if note_lost_turn(queues, slot, bucket) {
                 join_wait_queue(queues, slot, bucket, limiter, cx);
             }
         }
@@ -146,7 +152,7 @@ fn compare_under(
             match first.filter(|(first, _)| has_capacity || *first != slot) {
                 Some(first) if asker == Asker::Contender && !has_waited => return Some(Verdict::Yield(first)),
                 Some(_) if !has_capacity => {
-                    start.overtakes(rival, turn.moves);
+                    start.overtakes(rival, bucket, turn.moves);
                     break;
                 }
                 _ => {}
@@ -160,7 +166,7 @@ fn compare_under(
             join_wait_queue(queues, rival, awaited_by(queues.channel_row(rival))?, limiter, cx);
             return Some(Verdict::Claim(Start::default()));
         }
-        start.overtakes(rival, turn.moves);
+        start.overtakes(rival, bucket, turn.moves);
         break;
     }
     None
@@ -200,21 +206,31 @@ pub(super) fn reserve_before_increment(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
-    let is_owner = |limiter: &Limiter, claim| {
-        let slot = queues.waiting_claims.channel_of(claim).filter(|_| limiter.has_shares());
-        slot.is_some_and(|slot| limiter.is_guaranteed(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms))
-    };
     let has_position = bucket.parts.iter().any(|(part, _)| {
         let mut claims = queues.waiting_claims.caused_by(*part).take(LOOKED_AT);
-        claims.any(|claim| limiter.waits_for(claim, *part) && !is_owner(limiter, claim))
+        claims.any(|claim| limiter.waits_for(claim, *part) && takes_turn(queues, claim, limiter, cx))
     });
     if has_position {
         return;
     }
-    match next_to_reserve(queues, (bucket, shared), limiter, cx) {
+    let next = next_unblocked(queues, (bucket, shared), limiter, cx);
+    // Its item may never start in this turn: it can be cancelled, or start within the guarantee of its share.
+    if let Some((_, seat)) = next {
+        end_turn(queues, bucket, seat, cx);
+    }
+    match next.and_then(|(slot, _)| without_claim(queues, slot)) {
         Some((slot, part)) => join_wait_queue_at(queues, slot, (part, *ahead), limiter, cx),
         None => reserve_for_absent(queues, passed, limiter, cx),
     }
+}
+
+/// Whether a claim uses the turn of the waiting workers. Those of shares and of polls come beside it.
+fn takes_turn(queues: &Queues, claim: WaiterId, limiter: &Limiter, cx: &mut Context) -> bool {
+    let Some(slot) = queues.waiting_claims.channel_of(claim) else { return false };
+    let is_owner =
+        limiter.has_shares() && limiter.is_guaranteed(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms);
+    let is_for_poll = is_polled(queues, slot) && !has_waiting_worker(queues, slot, cx);
+    !is_owner && (!is_for_poll || bugs::is_on(Bug::AnyClaimTakesPosition))
 }
 
 /// The channel whose turn it is, and the bucket that it waits for, if it can reserve. No other limit than the `shared` ones blocks it.
@@ -224,17 +240,30 @@ pub(super) fn next_to_reserve(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Option<(Slot<Channel>, Id)> {
+    let (slot, _) = next_unblocked(queues, (bucket, shared), limiter, cx)?;
+    without_claim(queues, slot)
+}
+
+fn without_claim(queues: &Queues, slot: Slot<Channel>) -> Option<(Slot<Channel>, Id)> {
+    awaited_by(queues.channel_row(slot)).filter(|_| claim_of(queues, slot).is_none()).map(|bucket| (slot, bucket))
+}
+
+fn next_unblocked(
+    queues: &mut Queues,
+    (bucket, shared): (&WholeBucket, &[WholeBucket]),
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Option<(Slot<Channel>, Seat)> {
     if queues.consumers.is_empty() || !queues.waiting_claims.has_room_in_turn() {
         return None;
     }
     let (outer, mut next) = (cx.work.start_own(COMPARISON_ROWS), None);
     while next.is_none()
         && !cx.work.is_spent()
-        && let Some(slot) = next_in_turn(queues, bucket, cx)
+        && let Some((slot, seat)) = next_in_turn(queues, bucket, cx)
     {
-        next = Some(slot).filter(|_| !move_if_blocked_beside(queues, slot, shared, None, limiter, cx));
+        next = Some((slot, seat)).filter(|_| !move_if_blocked_beside(queues, slot, shared, None, limiter, cx));
     }
     cx.work.end_own(outer);
-    let slot = next.filter(|slot| claim_of(queues, *slot).is_none())?;
-    Some((slot, awaited_by(queues.channel_row(slot))?))
+    next
 }

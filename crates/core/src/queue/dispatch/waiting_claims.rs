@@ -380,9 +380,14 @@ pub(super) fn note_blocking_limit(queues: &mut Queues, slot: Slot<Channel>, buck
         return false;
     }
     if history.is_some_and(|history| history.changes > 0) && limiter.has_long_window(bucket) {
-        queues.waiting_claims.update(&mut queues.channels, slot, |it| it.changes = it.changes.max(LIMIT_CHANGES_MIN));
+        note_lost_window(queues, slot);
     }
     count_change(queues, slot, bucket) && !queues.waiting_claims.is_full()
+}
+
+/// A channel has missed the capacity of a long window. Once is enough for it to reserve, because ten times may be ten windows.
+pub(super) fn note_lost_window(queues: &mut Queues, slot: Slot<Channel>) {
+    queues.waiting_claims.update(&mut queues.channels, slot, |it| it.changes = it.changes.max(LIMIT_CHANGES_MIN));
 }
 
 /// Another item has started in the turn of a channel that waits for this bucket. True if its claim must wait in the wait queue from now on.

@@ -5,9 +5,9 @@
 //! Free capacity is held back only for a need that has a waiter, and that can be met without the partitions that are unavailable.
 //! While an item waits for running ones to end, only other items are held back, because those that run may need holds.
 //!
-//! A partition that has to wait gets a *position* if it cannot afford to lose its turn: it is next and needs more than one, or the limit has a
-//! window of more than a minute. Those are served first, in FIFO order. While a partition keeps capacity for a poll, its position is for
-//! that alone, and its other work takes ordinary turns.
+//! A partition that has to wait gets a *position* if it cannot afford to lose its turn: it is next and needs more than one, it has waited for
+//! seconds, or the limit has a window of more than a minute. Those are served first, in FIFO order, also by the next lender. While a partition
+//! keeps capacity for a poll, its position is for that alone and ends with it, and its other work takes ordinary turns.
 //!
 //! Two reservations outlast a recall: what a partition keeps for a poll, and what a starving waiter needs while it waits for another
 //! bucket. Starving waiters go first, in the same order in all buckets, so the oldest gets all its loans. A partition that has waited
@@ -31,7 +31,9 @@ pub(super) struct Borrower {
     pub(super) behind_starving_ms: Option<u64>,
     /// Whether it has had a need a moment ago. It has none while its items are shown to polls, or between two requests.
     pub(super) has_asked_lately: bool,
-    /// Partitions without one are served in this order.
+    /// Whether it has waited for a larger loan for several seconds.
+    pub(super) has_waited_long: bool,
+    /// Partitions without a position are served in this order.
     pub(super) turn_ms: u64,
     /// The same while only increments are served.
     pub(super) increments_turn_ms: u64,
@@ -73,6 +75,10 @@ pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<Loan> {
     for (at, &Borrower { usage, position, behind_starving_ms, turn_ms, .. }) in borrowers.iter().enumerate() {
         let (starving, behind_ms) = (usage.starving_elsewhere(), behind_starving_ms.unwrap_or(u64::MAX));
         let turn = match (usage.starving.filter(|_| starving.is_none()), position) {
+            // It had its turn before all who wait, and then its loan became void.
+            (_, Some(position)) if usage.terms.is_position_for_poll && usage.kept == 0 => {
+                (0, Turn::Waiting(position, turn_ms))
+            }
             (Some(waiter), _) => (waiter.since_ms, Turn::Starving),
             (None, Some(position)) if usage.kept == 0 && !bugs::is_on(Bug::NewcomerTakesLoan) => {
                 (behind_ms, Turn::Waiting(position, turn_ms))
@@ -269,14 +275,18 @@ impl Round {
         let last = self.parts.iter().filter_map(|part| part.borrower.position).max().unwrap_or(0);
         let loan_of = |(at, Part { borrower, mut loan, protected, is_served, .. })| {
             let usage = borrower.usage;
-            let keeps_position = usage.need > 0 && usage.has_long_window || usage.need > 1 && !serves_itself(&usage);
-            let new_position = (usage.has_long_window || next == Some(at)).then_some(last + 1);
-            let position = borrower.position.or(new_position);
+            let had_turn = is_served && loan.terms.only_for.is_none();
+            let keeps_position = usage.need > 0 && (usage.has_long_window || !serves_itself(&usage));
+            let needs_position =
+                usage.has_long_window || borrower.has_waited_long || next == Some(at) && usage.need > 1;
+            let position = borrower.position.or_else(|| needs_position.then_some(last + 1));
             // What is kept for a poll must be lent again if the loan becomes void.
             let for_poll = borrower.position.filter(|_| usage.kept > 0);
             let is_pausing = usage.has_long_window && usage.need == 0 && borrower.has_asked_lately;
             let in_pause = usage.terms.position.filter(|_| is_pausing);
-            loan.terms.position = position.filter(|_| !is_served && keeps_position).or(for_poll).or(in_pause);
+            loan.terms.position = position.filter(|_| !had_turn && keeps_position).or(for_poll).or(in_pause);
+            loan.terms.is_position_for_poll =
+                loan.terms.position.is_some() && (usage.kept > 0 || usage.terms.is_position_for_poll);
             loan.terms.protected = protected;
             loan.terms.is_passed = has_lent && !is_served && usage.is_need_of_item && usage.has_no_waiter
                 || usage.lacks_other_loan && !is_served && waiting > 1
@@ -335,6 +345,15 @@ mod tests {
         let mut borrowers = [(1, 4, 0, 9), (0, 0, 1, 5)].map(|it| borrower(4, it));
         borrowers[0].usage.kept = 2;
         assert_eq!(allocate(&borrowers), [Loan::new(3, Some(OnlyFor::Reservations)), Loan::default()]);
+    }
+
+    #[test]
+    fn a_void_loan_for_a_poll_is_renewed_before_those_who_have_waited_behind_starving_waiters() {
+        let mut borrowers = [(0, 0, 3, 9), (0, 0, 3, 5)].map(|it| borrower(4, it));
+        (borrowers[0].position, borrowers[1].behind_starving_ms) = (Some(7), Some(10));
+        assert_eq!(amounts(&borrowers), [0, 3]);
+        borrowers[0].usage.terms.is_position_for_poll = true;
+        assert_eq!(amounts(&borrowers), [3, 0]);
     }
 
     fn starving(since_ms: u64, amount: u64, is_elsewhere: bool) -> Starving {

@@ -41,6 +41,8 @@ const TURNS_FOR_WHOLE_LIMIT: u64 = 4;
 const PASSED_AGAIN_MS: u64 = 500;
 /// How long a partition keeps its position without a need. Its worker asks again within ten seconds.
 const POSITION_KEPT_MS: u64 = 15_000;
+/// A partition that has waited so long gets a position, which outlasts the lender. Shorter waits are not worth the write.
+const LONG_WAIT_MS: u64 = 3_000;
 /// The longest pause between two rounds while requests wait. It is a tenth of the time since the last change.
 const POLL_MAX_MS: u64 = 200;
 /// How long one read waits while no partition asks for anything.
@@ -99,6 +101,8 @@ struct Grant {
     position: Option<u64>,
     /// When it last had a need, or was first looked at.
     asked_ms: u64,
+    /// Since when it has needed a larger loan, if it has since it was served.
+    waits_since_ms: Option<u64>,
     /// See [`Borrower::behind_starving_ms`].
     behind_starving_ms: Option<u64>,
 }
@@ -222,8 +226,11 @@ impl Lender {
     }
 
     fn decide(&mut self, bucket: &GlobalBucket, now_ms: u64) {
-        let known = self.accounts.iter_mut().filter_map(|account| account.buckets.get_mut(bucket));
-        known.filter(|(usage, grant)| usage.need > 0 || grant.asked_ms == 0).for_each(|(_, it)| it.asked_ms = now_ms);
+        for (usage, grant) in self.accounts.iter_mut().filter_map(|account| account.buckets.get_mut(bucket)) {
+            grant.asked_ms = if usage.need > 0 || grant.asked_ms == 0 { now_ms } else { grant.asked_ms };
+            grant.waits_since_ms =
+                (usage.need > 0 && !serves_itself(usage)).then(|| grant.waits_since_ms.unwrap_or(now_ms));
+        }
         self.note_starving(bucket);
         let terms = self.accounts.iter().filter(|account| account.is_current).find_map(|account| {
             let (limits_defined, usage) = (account.report.as_ref()?.limits_defined?, account.buckets.get(bucket)?.0);
@@ -249,7 +256,7 @@ impl Lender {
                 None if loan.amount > usage.loan || meets_need => {
                     (usage.need, grant.at_ms, grant.is_unused) = (0, now_ms, true);
                     (grant.is_for_item, grant.position) = (usage.is_need_of_item, borrower.position);
-                    grant.behind_starving_ms = None;
+                    (grant.waits_since_ms, grant.behind_starving_ms) = (None, None);
                 }
                 _ => {}
             }
@@ -359,6 +366,7 @@ impl Account {
             position: position.filter(|_| !forgets),
             behind_starving_ms: grant.behind_starving_ms,
             has_asked_lately: terms.now_ms < grant.asked_ms + POSITION_KEPT_MS,
+            has_waited_long: grant.waits_since_ms.is_some_and(|since_ms| terms.now_ms >= since_ms + LONG_WAIT_MS),
             turn_ms: 1 + served_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64,
             increments_turn_ms: grant.for_increments_ms,
             is_protected: grant.at_ms > 0 && terms.now_ms < grant.at_ms + protected_ms,

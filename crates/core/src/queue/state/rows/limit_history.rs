@@ -23,7 +23,7 @@ pub(in crate::queue) struct LimitHistory {
     /// Whether the last check has found no worker, and none has asked for it since. Without a waiting claim, that has lapsed.
     #[serde(rename = "+23 is_unwanted")]
     pub(in crate::queue) is_unwanted: bool,
-    /// The position of the claim that was ready when no consumer waited. Its next claim gets it back.
+    /// The position of the claim that was ready when no consumer waited, or was withdrawn from a long window. Its next claim gets it back.
     #[serde(rename = "+23 position")]
     pub(in crate::queue) position: Option<WaiterId>,
     /// The amount of the work that has passed it while no worker waited for it, if it is ready only because of that.

@@ -10,7 +10,7 @@ use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use willow_core::Outcome;
-use willow_core::limiter::{CreateRule, DeleteRule, Increment, Limit, Selector};
+use willow_core::limiter::{CalendarPeriod, CreateRule, DeleteRule, FlowControl, Increment, Limit, Selector};
 use willow_core::queue::{Delivery, Dequeue, Enqueue, NewItem, Order};
 use willow_model::bugs::Bug;
 
@@ -23,6 +23,7 @@ const LIMIT: u32 = 4;
 /// Each has a partition of its own.
 const TENANTS: u32 = 3;
 const DEADLINE_MS: u64 = 1_500_000;
+const HOUR_MS: u64 = 3_600_000;
 
 /// What keeps a limit busy.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -50,13 +51,19 @@ enum Event {
     Nothing,
     Move,
     LenderCrashes,
+    /// The lender crashes and restarts once in each such time.
+    Failovers {
+        every_ms: u64,
+    },
     /// Another global rule is created or deleted every 700 ms, which voids all loans.
     RulesChange,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Pool {
+    /// An hour is one of the calendar.
     window_ms: Option<u64>,
+    is_paced: bool,
     /// Whether it limits only tenant 0, so that it needs no loans.
     is_local: bool,
     rivals: Rivals,
@@ -121,6 +128,7 @@ impl Load {
             let (is_local, window_ms) = (random.random_ratio(1, 6), pick(random, &[3_000, 3_000, 12_000]));
             pools.push(Pool {
                 window_ms: random.random_ratio(1, 4).then_some(window_ms),
+                is_paced: false,
                 is_local,
                 rivals: pick(random, &rivals[..2 + usize::from(may_nest)]),
                 tenant: if is_local { 0 } else { random.random_range(0..TENANTS) },
@@ -159,15 +167,23 @@ struct Run {
 
 impl Run {
     async fn enqueue(&self, keys: impl IntoIterator<Item = String>, weight: u32) {
+        self.enqueue_in(queue(), keys, weight).await;
+    }
+
+    async fn enqueue_in(&self, queue: Selector, keys: impl IntoIterator<Item = String>, weight: u32) {
         let mut items: Vec<_> =
             keys.into_iter().map(|keys| NewItem::new(key_values(&keys), [0].into(), "text/plain")).collect();
         items.iter_mut().for_each(|item| item.options.weight = Some(weight));
-        self.shop.run(Enqueue { queue: queue(), items }).await;
+        self.shop.run(Enqueue { queue, items }).await;
     }
 
     async fn take(&self, query: &str, order: Order, wait_ms: u64) -> Option<Delivery> {
+        self.take_from(queue(), query, order, wait_ms).await
+    }
+
+    async fn take_from(&self, queue: Selector, query: &str, order: Order, wait_ms: u64) -> Option<Delivery> {
         let (query, lease_ms) = (query.parse().unwrap(), Some(3_600_000));
-        deliveries(self.shop.run(Dequeue { query, order, lease_ms, max_items: 1, ..dequeue(wait_ms) }).await).pop()
+        deliveries(self.shop.run(Dequeue { queue, query, order, lease_ms, ..dequeue(wait_ms) }).await).pop()
     }
 
     async fn hold(&self, keys: &str, amount: u32, wait_ms: u64) -> Option<Outcome> {
@@ -299,6 +315,15 @@ impl Run {
                 let lender = cluster.leader(GroupId::DATA).unwrap();
                 crash(cluster, &self.shop, lender).await;
             }
+            Some(Event::Failovers { every_ms }) => loop {
+                let (lender, next_ms) = (cluster.leader(GroupId::DATA).unwrap(), now_ms() + u128::from(every_ms));
+                self.shop.crash(cluster, lender).await;
+                sleep_ms(2_000).await;
+                self.shop.restart(cluster, lender).await;
+                while now_ms() < next_ms || cluster.leader(GroupId::DATA).is_none() {
+                    sleep_ms(100).await;
+                }
+            },
             _ => {}
         }
     }
@@ -319,7 +344,8 @@ impl Run {
 
 /// A space with the limits of a load.
 async fn begin(load: Load) -> (Cluster, Run) {
-    let cluster = Cluster::of(if load.event == Some(Event::LenderCrashes) { 3 } else { 1 }).await;
+    let has_failover = matches!(load.event, Some(Event::LenderCrashes | Event::Failovers { .. }));
+    let cluster = Cluster::of(if has_failover { 3 } else { 1 }).await;
     let shop = Shop::create(&cluster).await;
     // Of equal turns, that of the first partition is served first. This must not help tenant 0.
     let isolated = (1..TENANTS).chain((load.event == Some(Event::RulesChange)).then_some(0));
@@ -327,10 +353,14 @@ async fn begin(load: Load) -> (Cluster, Run) {
         shop.change(change).await;
     }
     for (number, pool) in load.pools.iter().enumerate() {
-        let limit = Limit::new(Some(LIMIT.into()), pool.window_ms);
+        let limit = match pool.window_ms {
+            Some(HOUR_MS) => Limit::each(CalendarPeriod::Hour, Some(LIMIT.into())),
+            window_ms => Limit::new(Some(LIMIT.into()), window_ms),
+        };
+        let flow = FlowControl { burst: pool.is_paced.then_some(1), ..FlowControl::OFF };
         let keys = format!("p{number}=1{}", if pool.is_local { " tenant=t0" } else { "" });
         let (name, key_values) = (format!("p{number}").into(), key_values(&keys));
-        shop.run(CreateRule { name, key_values, ..global(limit) }).await;
+        shop.run(CreateRule { name, key_values, flow, ..global(limit) }).await;
     }
     (cluster, Run { shop, seen: Mutex::new(vec![Seen::default(); load.pools.len()]), load })
 }
@@ -410,6 +440,7 @@ fn failure_181_work_that_a_long_job_blocks_keeps_no_other_global_limit_idle() {
 fn items_of(tenant: u32) -> Pool {
     Pool {
         window_ms: None,
+        is_paced: false,
         is_local: false,
         rivals: Rivals::Items { wait_ms: 20_000, weight: 1 },
         tenant,
