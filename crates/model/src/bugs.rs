@@ -312,6 +312,12 @@ pub enum Bug {
     PollKeepsPosition,
     /// Queue: a claim loses its position under a long window whenever another limit blocks it for a moment.
     BlockedClaimLosesPosition,
+    /// Node: if a worker's wait fails in one partition, its waits in the others end for good.
+    FailedWaitEndsCopies,
+    /// Node: a worker's wait in a partition ends for good if its resent request is cut short there.
+    CutRetryEndsCopy,
+    /// Queue: a queue keeps the turn among increments until one of its items starts in that turn.
+    PositionKeepsTurn,
 }
 
 impl Bug {

@@ -170,6 +170,9 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::AnyClaimTakesPosition
         | Bug::PollKeepsPosition
         | Bug::BlockedClaimLosesPosition
+        | Bug::FailedWaitEndsCopies
+        | Bug::CutRetryEndsCopy
+        | Bug::PositionKeepsTurn
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

@@ -10,7 +10,7 @@
 //! command may have had an effect, it is retried only if it has a request id or is idempotent.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,7 +31,7 @@ use crate::runtime::tasks::{Tasks, timeout};
 use crate::write::caller::Caller;
 use crate::write::command_answer::{AnswerSender, CommandAnswer};
 use crate::write::encoded_command::EncodedCommand;
-use crate::write::pending_outcome::{PendingOutcome, Proposed};
+use crate::write::pending_outcome::{PendingOutcome, Proposed, WaitState};
 use crate::write::proposer::ClaimedBatch;
 use crate::write::receipt::{CallerGoneReporter, GoneCaller};
 use crate::write::waiting_callers::WaitHandle;
@@ -102,8 +102,7 @@ struct RoutedCommand {
     was_attempted: bool,
     receipt: Receipt,
     caller: Caller,
-    /// The caller retries the request by itself, so this command must not be tried again. It may have been refused since.
-    is_left: Arc<AtomicBool>,
+    state: Arc<WaitState>,
 }
 
 fn done((outcome, receipt): (Outcome, Receipt)) -> Proposed {
@@ -171,20 +170,21 @@ impl Group {
         is_unnamed: bool,
         caller: Caller,
     ) -> Result<Proposed, ProposeError> {
-        let (envelope, is_leader) = (encoded.bytes().clone(), self.leader.is_this_node());
+        // The copy of a wait must be pending at once, so that it learns why it is dropped.
+        let (envelope, is_leader) = (encoded.bytes().clone(), self.leader.is_this_node() && !encoded.is_copy_of_wait());
         let to = Destination::Here(Arc::clone(self));
         let receipt = NewCommand::receipt(&encoded, CallId::whole, is_unnamed, || to.reporter_of(&encoded));
-        let (was_attempted, is_left) = (is_leader, Arc::default());
-        let receipt = receipt.ending_copy_unless(&is_left);
+        let (was_attempted, state) = (is_leader, Arc::default());
+        let receipt = receipt.with_state(&state);
         let mut command =
-            RoutedCommand { to, envelope, is_retryable, moved_to: None, was_attempted, receipt, caller, is_left };
+            RoutedCommand { to, envelope, is_retryable, moved_to: None, was_attempted, receipt, caller, state };
         if is_leader {
             match self.propose_here(encoded, caller).await {
                 Ok(CommandAnswer::Done(outcome)) => return Ok(Proposed::Done(outcome, command.receipt)),
                 Ok(CommandAnswer::Waiting(wait)) => {
-                    let is_left = Arc::clone(&command.is_left);
+                    let state = Arc::clone(&command.state);
                     let outcome = command.finish_wait(wait);
-                    return Ok(Proposed::Waiting(PendingOutcome::new(outcome, Arc::clone(&self.tasks), is_left)));
+                    return Ok(Proposed::Waiting(PendingOutcome::new(outcome, Arc::clone(&self.tasks), state)));
                 }
                 Err(error) => {
                     if let Attempt::Final(outcome) = command.check(Err(error)) {
@@ -213,8 +213,8 @@ impl Group {
         caller: Caller,
     ) -> Result<CommandAnswer, ProposeError> {
         let (sender, answer) = oneshot::channel();
-        // The copy of a wait that ends before it is in the log has no position to keep.
-        let receipt = self.receipt(&encoded, |call| call, encoded.is_deferrable());
+        let ends_copy = bugs::is_on(Bug::CutRetryEndsCopy) && encoded.is_copy_of_wait();
+        let receipt = self.receipt(&encoded, |call| call, ends_copy);
         if let Some(claimed) = self.proposer.push(caller, encoded, AnswerSender::new(sender, receipt)) {
             self.propose_on_this_thread(claimed);
         }
@@ -325,10 +325,10 @@ impl Destination {
         let receipt =
             NewCommand::receipt(&encoded, CallId::whole, request_id.is_none_or(|id| id.is_unnamed()), reporter);
         let envelope = encoded.bytes().clone();
-        let (moved_to, was_attempted, is_left) = (None, false, Arc::default());
-        let receipt = receipt.ending_copy_unless(&is_left);
+        let (moved_to, was_attempted, state) = (None, false, Arc::default());
+        let receipt = receipt.with_state(&state);
         let command =
-            RoutedCommand { to: self, envelope, is_retryable, moved_to, was_attempted, receipt, caller, is_left };
+            RoutedCommand { to: self, envelope, is_retryable, moved_to, was_attempted, receipt, caller, state };
         command.send(may_wait).await
     }
 }
@@ -337,8 +337,8 @@ impl RoutedCommand {
     /// Executes the command. If it may wait, this returns at once.
     async fn send(self, may_wait: bool) -> Result<Proposed, ProposeError> {
         if may_wait {
-            let (tasks, is_left) = (self.to.tasks(), Arc::clone(&self.is_left));
-            return Ok(Proposed::Waiting(PendingOutcome::new(self.execute(), tasks, is_left)));
+            let (tasks, state) = (self.to.tasks(), Arc::clone(&self.state));
+            return Ok(Proposed::Waiting(PendingOutcome::new(self.execute(), tasks, state)));
         }
         let (outcome, receipt) = self.execute().await?;
         Ok(Proposed::Done(outcome, receipt))
@@ -356,7 +356,7 @@ impl RoutedCommand {
     async fn execute(mut self) -> Result<(Outcome, Receipt), ProposeError> {
         let mut deadline_ms = self.to.clock().monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
         loop {
-            if self.is_left.load(Ordering::Relaxed) {
+            if self.state.is_left.load(Ordering::Relaxed) {
                 let reason = "the caller repeats the request".to_owned();
                 return self.receipt.attach(Err(ProposeError::OutcomeUnknown { reason }));
             }
@@ -488,8 +488,8 @@ impl PendingOutcome {
     fn new(
         outcome: impl Future<Output = Result<(Outcome, Receipt), ProposeError>> + Send + 'static,
         tasks: Arc<dyn Tasks>,
-        is_left: Arc<AtomicBool>,
+        state: Arc<WaitState>,
     ) -> Self {
-        Self { outcome: Box::pin(outcome), tasks, is_left }
+        Self { outcome: Box::pin(outcome), tasks, state }
     }
 }

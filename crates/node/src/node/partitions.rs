@@ -141,14 +141,14 @@ impl Node {
         let unnamed = || Request::unnamed(router.random(), CallId::first(0), command.identity()).id;
         let request = request.or_else(|| command.may_grant().then(unnamed));
         let (call, command) = Call::of(command, request, caller);
-        let is_left = Arc::clone(&call.is_left);
+        let state = Arc::clone(&call.wait);
         let executing = Box::pin(async move { router.execute(&call, &command).await });
         Box::pin(async move {
             if may_wait {
                 return Ok(Proposed::Waiting(PendingOutcome {
                     outcome: executing,
                     tasks: Arc::clone(&self.inner.tasks),
-                    is_left,
+                    state,
                 }));
             }
             executing.await.map(|(outcome, receipt)| Proposed::Done(outcome, receipt))

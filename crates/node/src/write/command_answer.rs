@@ -30,6 +30,16 @@ impl AnswerSender {
         Self { sender, receipt }
     }
 
+    /// Whether the caller is gone.
+    pub(crate) fn is_unwanted(&self) -> bool {
+        self.sender.is_closed()
+    }
+
+    /// The command is not proposed, so it leaves nothing to take back.
+    pub(crate) fn discard(self) {
+        self.receipt.received();
+    }
+
     /// Sends the reply of the machine.
     pub(crate) fn reply(self, reply: Reply) {
         self.send(reply.map(CommandAnswer::Done).map_err(ProposeError::Refused));

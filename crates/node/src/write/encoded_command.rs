@@ -90,6 +90,11 @@ impl EncodedCommand {
             }
     }
 
+    /// Whether it is deferrable, and begins such a wait or resends it.
+    pub(crate) fn is_copy_of_wait(&self) -> bool {
+        self.is_deferrable() && self.granting_request().is_some()
+    }
+
     pub(crate) fn is_long_write(&self) -> bool {
         self.bytes.len() > LONG_WRITE_BYTES
     }

@@ -48,8 +48,16 @@ impl Proposed {
 pub struct PendingOutcome {
     pub(crate) outcome: BoxFuture<'static, Result<(Outcome, Receipt), ProposeError>>,
     pub(crate) tasks: Arc<dyn Tasks>,
-    /// Tells the command that its caller retries the request by itself.
-    pub(crate) is_left: Arc<AtomicBool>,
+    pub(crate) state: Arc<WaitState>,
+}
+
+/// What a waiting command is told by its caller.
+#[derive(Debug, Default)]
+pub(crate) struct WaitState {
+    /// The caller retries the request by itself, so the command must not be tried again. It may have been refused since.
+    pub(crate) is_left: AtomicBool,
+    /// The request has waited in several partitions and has its answer, so the remaining waits keep no position.
+    pub(crate) is_answered: AtomicBool,
 }
 
 impl PendingOutcome {
@@ -60,7 +68,7 @@ impl PendingOutcome {
         if let Some(outcome) = timeout(tasks.as_ref(), patience, &mut self).await {
             return Some(outcome);
         }
-        self.is_left.store(true, Ordering::Relaxed);
+        self.state.is_left.store(true, Ordering::Relaxed);
         let sleep = tasks.sleep(Duration::from_millis(CALLER_AWAY_MS));
         drop(tasks.spawn(Box::pin(async move {
             let granted = async {
@@ -73,36 +81,35 @@ impl PendingOutcome {
         None
     }
 
-    /// Waits for the outcome as a part of a larger command, whose caller may leave. If this is dropped before that command `is_over`,
-    /// its caller has left, too.
-    pub(crate) async fn left_with(
-        self,
-        is_left: &AtomicBool,
-        is_over: &AtomicBool,
-    ) -> Result<(Outcome, Receipt), ProposeError> {
-        let mut part = Part { pending: self, is_over: Some(is_over) };
-        let outcome = std::future::poll_fn(|cx| {
-            part.pending.is_left.store(is_left.load(Ordering::Relaxed), Ordering::Relaxed);
+    /// Waits for the outcome as a part of a larger command, whose state it shares.
+    pub(crate) async fn as_part_of(self, whole: &WaitState) -> Result<(Outcome, Receipt), ProposeError> {
+        let mut part = PartialWait { pending: self, whole };
+        std::future::poll_fn(|cx| {
+            part.copy_state();
             part.pending.outcome.as_mut().poll(cx)
         })
-        .await;
-        part.is_over = None;
-        outcome
+        .await
     }
 }
 
-/// Tells the receipt of a wait why it is dropped.
-struct Part<'a> {
+/// One wait of a larger command.
+struct PartialWait<'a> {
     pending: PendingOutcome,
-    /// `None` once it has its outcome.
-    is_over: Option<&'a AtomicBool>,
+    whole: &'a WaitState,
 }
 
-impl Drop for Part<'_> {
+impl PartialWait<'_> {
+    fn copy_state(&self) {
+        let WaitState { is_left, is_answered } = &*self.pending.state;
+        is_left.store(self.whole.is_left.load(Ordering::Relaxed), Ordering::Relaxed);
+        is_answered.store(self.whole.is_answered.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+}
+
+impl Drop for PartialWait<'_> {
+    /// Its receipt is dropped after this, and needs to know why.
     fn drop(&mut self) {
-        if let Some(is_over) = self.is_over {
-            self.pending.is_left.store(!is_over.load(Ordering::Relaxed), Ordering::Relaxed);
-        }
+        self.copy_state();
     }
 }
 

@@ -1,12 +1,13 @@
 //! Makes sure that the log knows of callers who went away before they had their answer.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use willow_core::command::CallerGone;
 use willow_core::{Outcome, SpaceNumber};
 use willow_model::bugs::{self, Bug};
 
+use super::pending_outcome::WaitState;
 use crate::ProposeError;
 
 /// A caller that is gone, and the space of its request.
@@ -40,21 +41,21 @@ pub struct Receipt {
     unreported: Option<(GoneCaller, Arc<dyn CallerGoneReporter>)>,
     /// An attempt ended without an answer, so it may have had an effect.
     may_have_effect: bool,
-    /// For the copy of a wait: whether its caller has left, and may retry. See [`Receipt::ending_copy_unless`].
-    is_left: Option<Arc<AtomicBool>>,
+    /// Only for the copy of a wait that has no outcome yet. See [`Receipt::with_state`].
+    copy: Option<Arc<WaitState>>,
     /// That of another part of the answer.
     next: Option<Box<Self>>,
 }
 
 impl Receipt {
     pub(crate) fn new(gone: GoneCaller, reporter: Arc<dyn CallerGoneReporter>) -> Self {
-        Self { unreported: Some((gone, reporter)), may_have_effect: false, is_left: None, next: None }
+        Self { unreported: Some((gone, reporter)), may_have_effect: false, copy: None, next: None }
     }
 
     /// The copy of a wait is mostly dropped because another partition has answered. It then keeps no position, whose end would need
-    /// another log entry. It keeps one if it has failed, or if its caller has left.
-    pub(crate) fn ending_copy_unless(mut self, is_left: &Arc<AtomicBool>) -> Self {
-        self.is_left = self.unreported.as_ref().filter(|(gone, _)| gone.is_deferrable).map(|_| Arc::clone(is_left));
+    /// another log entry. In every other case, it keeps its position like any wait.
+    pub(crate) fn with_state(mut self, state: &Arc<WaitState>) -> Self {
+        self.copy = self.unreported.as_ref().filter(|(gone, _)| gone.is_deferrable).map(|_| Arc::clone(state));
         self
     }
 
@@ -102,13 +103,13 @@ impl Receipt {
     /// Adds this receipt to the outcome. If the command certainly had no effect, there is nothing to take back, and
     /// nothing is reported.
     pub(crate) fn attach(mut self, answer: Result<Outcome, ProposeError>) -> Result<(Outcome, Self), ProposeError> {
+        self.copy = None;
         match answer {
             Ok(outcome) => {
                 self.unreported.iter_mut().for_each(|(gone, _)| gone.is_deferrable = false);
                 Ok((outcome, self))
             }
             Err(error) => {
-                self.is_left = None;
                 if error.had_no_effect() && !self.may_have_effect {
                     self.received();
                 }
@@ -121,8 +122,9 @@ impl Receipt {
 impl Drop for Receipt {
     fn drop(&mut self) {
         if let Some((mut gone, reporter)) = self.unreported.take() {
-            let ends = |is_left: &AtomicBool| !is_left.load(Ordering::Relaxed) || bugs::is_on(Bug::CopyLosesPosition);
-            gone.gone.for_good |= self.is_left.as_deref().is_some_and(ends);
+            let ends =
+                |copy: &WaitState| copy.is_answered.load(Ordering::Relaxed) || bugs::is_on(Bug::CopyLosesPosition);
+            gone.gone.for_good |= self.copy.as_deref().is_some_and(ends);
             reporter.report(gone);
         }
     }

@@ -59,24 +59,31 @@ pub(super) enum Verdict {
 #[derive(Debug, Default)]
 pub(super) struct Start {
     moves: Vec<(CursorName, Stop)>,
-    /// Each with whether that is under a long window.
-    overtaken: Vec<(Slot<Channel>, bool)>,
+    overtaken: Vec<Overtaken>,
     /// Channels for which no worker waits, each with the amount that passes it.
     passed: Vec<(Slot<Channel>, u64)>,
     /// Whether its channel stays in its list. Otherwise, other sides would get all capacity that is left before it is tried again.
     pub(super) stays_listed: bool,
 }
 
+/// A channel whose turn it was.
+#[derive(Debug)]
+struct Overtaken {
+    slot: Slot<Channel>,
+    /// Whether that was under a long window.
+    has_lost_window: bool,
+}
+
 impl Start {
     fn overtakes(&mut self, rival: Slot<Channel>, bucket: &WholeBucket, moves: Vec<(CursorName, Stop)>) {
-        self.overtaken.push((rival, bucket.limit.has_long_window()));
+        self.overtaken.push(Overtaken { slot: rival, has_lost_window: bucket.limit.has_long_window() });
         self.moves.extend(moves);
     }
 
     pub(super) fn note(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) {
         self.moves.into_iter().for_each(|(name, stop)| queues.cursors.advance(name, stop, cx));
         self.passed.into_iter().for_each(|(slot, amount)| show_to_polls(queues, slot, amount, limiter));
-        for (slot, has_lost_window) in self.overtaken {
+        for Overtaken { slot, has_lost_window } in self.overtaken {
             let Some(bucket) = awaited_by(queues.channel_row(slot)) else { continue };
             if has_lost_window && !bugs::is_on(Bug::AnyClaimTakesPosition) {
                 note_lost_window(queues, slot);
@@ -215,7 +222,7 @@ pub(super) fn reserve_before_increment(
     }
     let next = next_unblocked(queues, (bucket, shared), limiter, cx);
     // Its item may never start in this turn: it can be cancelled, or start within the guarantee of its share.
-    if let Some((_, seat)) = next {
+    if let Some((_, seat)) = next.filter(|_| !bugs::is_on(Bug::PositionKeepsTurn)) {
         end_turn(queues, bucket, seat, cx);
     }
     match next.and_then(|(slot, _)| without_claim(queues, slot)) {
@@ -244,10 +251,12 @@ pub(super) fn next_to_reserve(
     without_claim(queues, slot)
 }
 
+/// A channel and the bucket that it waits for, unless it has a claim already.
 fn without_claim(queues: &Queues, slot: Slot<Channel>) -> Option<(Slot<Channel>, Id)> {
     awaited_by(queues.channel_row(slot)).filter(|_| claim_of(queues, slot).is_none()).map(|bucket| (slot, bucket))
 }
 
+/// The channel whose turn it is, and its seat. Those before it that another limit than the `shared` ones blocks move to that limit.
 fn next_unblocked(
     queues: &mut Queues,
     (bucket, shared): (&WholeBucket, &[WholeBucket]),

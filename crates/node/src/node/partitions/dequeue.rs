@@ -22,6 +22,7 @@ use willow_core::{
     },
     queue::{self, Dequeue},
 };
+use willow_model::bugs::{self, Bug};
 
 use super::{
     global_limits::BORROW_MS,
@@ -265,9 +266,11 @@ impl Search<'_> {
             .enumerate()
             .map(|(at, partition)| self.wait_in(*partition, at > 0, until_ms))
             .collect();
-        self.call.is_over.store(false, Ordering::Relaxed);
+        self.call.wait.is_answered.store(false, Ordering::Relaxed);
         let executed = self.first_answer(&mut waits).await;
-        self.call.is_over.store(true, Ordering::Relaxed);
+        // After an error, the worker may resend its request.
+        let is_answered = executed.is_ok() || bugs::is_on(Bug::FailedWaitEndsCopies);
+        self.call.wait.is_answered.store(is_answered, Ordering::Relaxed);
         executed
     }
 

@@ -2,10 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -33,7 +30,11 @@ use crate::{
     net::wire::SpaceRead,
     runtime::tasks::timeout,
     shards::{ShardReply, gather},
-    write::{caller::Caller, pending_outcome::Proposed, receipt::Receipt},
+    write::{
+        caller::Caller,
+        pending_outcome::{Proposed, WaitState},
+        receipt::Receipt,
+    },
 };
 
 /// The longest pause between two attempts while a partition is paused.
@@ -85,10 +86,7 @@ pub(super) struct Call {
     pub(super) request: Option<RequestId>,
     caller: Caller,
     identity: Option<(Right, Option<Box<str>>)>,
-    /// Whether the caller has stopped waiting, and retries the request by itself.
-    pub(super) is_left: Arc<AtomicBool>,
-    /// Whether its wait in several partitions has ended by itself, so that the remaining ones keep no position.
-    pub(super) is_over: Arc<AtomicBool>,
+    pub(super) wait: Arc<WaitState>,
 }
 
 /// A part of a command.
@@ -121,7 +119,7 @@ impl Call {
 
     /// Fails if the caller retries by itself. It may have been refused since, so another attempt could take something for nobody.
     pub(super) fn check_may_retry(&self) -> Result<()> {
-        let is_abandoned = self.is_left.load(Ordering::Relaxed) && !bugs::is_on(Bug::AbandonedAttemptRetried);
+        let is_abandoned = self.wait.is_left.load(Ordering::Relaxed) && !bugs::is_on(Bug::AbandonedAttemptRetried);
         if is_abandoned { Err(Refusal::WaitCancelled.into()) } else { Ok(()) }
     }
 
@@ -318,7 +316,7 @@ impl Router {
         Box::pin(async move {
             let executed = match proposing.await {
                 Ok(Proposed::Done(outcome, receipt)) => Ok((outcome, receipt)),
-                Ok(Proposed::Waiting(pending)) => pending.left_with(&call.is_left, &call.is_over).await,
+                Ok(Proposed::Waiting(pending)) => pending.as_part_of(&call.wait).await,
                 Err(error) => Err(error),
             };
             // The home also refuses definitions in this way, while others are paused.

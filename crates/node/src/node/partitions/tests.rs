@@ -7,6 +7,7 @@ mod deletion;
 mod erasure;
 mod loans;
 mod moves;
+mod positions;
 mod preemption;
 mod records;
 mod restores;

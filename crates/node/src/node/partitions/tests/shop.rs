@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use openraft::Instant as _;
 use openraft_rt_sim::SimInstant;
 use parking_lot::Mutex;
 use willow_core::limiter::{self, CreateRule, Increment, Limit, RuleMode};
-use willow_core::locker::{Acquire, LockRequest, Mode};
+use willow_core::locker::{self, Acquire, LockRequest, Mode};
 use willow_core::partition::{PartitionError, PlanChange};
 use willow_core::queue::{self, Delivery, Enqueue, NewItem};
 use willow_core::{Command, Outcome, ReadOperation, Refusal, RequestId, SpaceNumber};
@@ -16,7 +17,7 @@ use willow_model::{Id, KeyValues, Origin, Value, ValueType};
 
 use crate::testing::queue::{create, queue};
 use crate::testing::{Cluster, sleep_ms};
-use crate::{Caller, Node, Partitions, ProposeError, SpaceRead};
+use crate::{Caller, Node, Partitions, ProposeError, Proposed, SpaceRead};
 
 /// Attempts of one call, with a pause of 100 ms after each.
 const ATTEMPTS: usize = 600;
@@ -48,6 +49,9 @@ impl Shop {
     ) -> Result<T, Refusal> {
         let mut last = None;
         for _ in 0..ATTEMPTS {
+            while self.nodes.lock().is_empty() {
+                sleep_ms(100).await;
+            }
             let nodes: Vec<_> = self.nodes.lock().values().cloned().collect();
             let node = nodes.iter().cycle().nth(self.next() as usize % 997).cloned().expect("a node runs");
             drop(nodes);
@@ -82,6 +86,26 @@ impl Shop {
             Box::pin(async move { proposing.await?.outcome().await })
         })
         .await
+    }
+
+    /// Like a request with `Prefer: wait`. `None` if it still waits after that time.
+    pub(super) async fn wait_as(&self, request: &str, command: &Command, patience_ms: u64) -> Option<Outcome> {
+        let (space, request) = (self.space, RequestId::new(request));
+        let answer = self.retry(|node| {
+            let proposing = node.propose_in(space, command.clone(), request, Caller::default());
+            Box::pin(async move {
+                let (outcome, receipt) = match proposing.await? {
+                    Proposed::Done(outcome, receipt) => (outcome, receipt),
+                    Proposed::Waiting(pending) => match pending.within(Duration::from_millis(patience_ms)).await {
+                        Some(answer) => answer?,
+                        None => return Ok(None),
+                    },
+                };
+                receipt.received();
+                Ok(Some(outcome))
+            })
+        });
+        answer.await.unwrap_or_else(|refusal| panic!("{refusal:?}: {command:?}"))
     }
 
     pub(super) async fn run(&self, command: impl Into<Command>) -> Outcome {
@@ -164,6 +188,13 @@ pub(super) async fn partitioned(nodes: u64, partitions: u32) -> (Cluster, Shop) 
     (cluster, shop)
 }
 
+/// The seeds of a random test: so many from 0, unless `PARTITION_SEEDS` and `FIRST_PARTITION_SEED` name others.
+pub(super) fn seeds(usual: u64) -> std::ops::Range<u64> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
+    let first = number("FIRST_PARTITION_SEED").unwrap_or(0);
+    first..first + number("PARTITION_SEEDS").unwrap_or(usual)
+}
+
 pub(super) fn now_ms() -> u128 {
     SimInstant::now().elapsed_since_start().as_millis()
 }
@@ -196,6 +227,11 @@ pub(super) fn lock(tenant: u32, name: u32, wait_ms: u64) -> Acquire {
     let locks =
         vec![LockRequest { key_values: key_values(&format!("tenant=t{tenant} name={name}")), mode: Mode::Exclusive }];
     Acquire { locks, session: None, ttl_ms: Some(3_600_000), wait_ms, owner: None, within: Box::default() }
+}
+
+pub(super) fn release_lock(held: &Outcome) -> locker::EndSession {
+    let Outcome::Lock(locker::Outcome::Acquired(acquired)) = held else { panic!("{held:?}") };
+    locker::EndSession { session: acquired.session }
 }
 
 /// A global limit on all items and holds of this module.

@@ -376,12 +376,6 @@ async fn waited_ms(load: Load, deadline_ms: u64) -> Option<u128> {
     }
 }
 
-fn seeds(usual: u64) -> std::ops::Range<u64> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
-    let first = number("FIRST_STARVATION_SEED").unwrap_or(0);
-    first..first + number("STARVATION_SEEDS").unwrap_or(usual)
-}
-
 #[test]
 fn no_work_starves_under_global_limits() {
     let starves = |seed: &u64| {

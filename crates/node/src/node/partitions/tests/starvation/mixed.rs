@@ -1,7 +1,7 @@
 //! Clients that each need some of the limits, in any amount. All are rivals of each other, and none may starve.
 
 use willow_core::limiter::CreateOverride;
-use willow_core::queue::{Ack, CreateQueue};
+use willow_core::queue::{Ack, CreateQueue, Pause, PauseKind, Purge};
 
 use super::*;
 use crate::testing::queue::create;
@@ -13,6 +13,15 @@ const WINDOW_MS: u64 = 61_000;
 
 fn queue_name(number: u32) -> String {
     format!("q{number}")
+}
+
+/// What an operator keeps doing to the items of some clients. These may starve, but no others.
+#[derive(Clone, Copy, Debug)]
+enum Withdrawal {
+    /// Adds items in new channels, and removes all that still wait after this time.
+    Purges { after_ms: u64 },
+    /// Pauses their channels for a moment.
+    Pauses { every_ms: u64 },
 }
 
 /// Clients that ask for the same work again and again.
@@ -36,6 +45,7 @@ struct Clients {
     guarantee: u32,
     /// Older channels of the same workers that also need a limit which is [used up](use_up_limit).
     blocked: u32,
+    withdrawal: Option<Withdrawal>,
 }
 
 impl Clients {
@@ -57,6 +67,10 @@ impl Clients {
             blocked: *[0, 0, 6, 40].choose(random).unwrap(),
             queue: random.random_range(0..QUEUES),
             backlog: *[0, 2].choose(random).unwrap(),
+            withdrawal: random.random_ratio(1, 4).then(|| {
+                let ms = *[400, 2_500, 20_000].choose(random).unwrap();
+                *[Withdrawal::Purges { after_ms: ms }, Withdrawal::Pauses { every_ms: ms }].choose(random).unwrap()
+            }),
         }
     }
 
@@ -75,7 +89,12 @@ impl Clients {
             is_impatient: false,
             guarantee: 0,
             blocked: 0,
+            withdrawal: None,
         }
+    }
+
+    fn may_starve(self) -> bool {
+        if self.asker == Asker::Hold { self.is_impatient } else { self.withdrawal.is_some() }
     }
 
     fn order(self, load: &Load) -> Order {
@@ -136,7 +155,26 @@ impl Clients {
             let blocked = (0..self.blocked).map(|number| format!("{keys} spent=1 blocked={number}"));
             run.enqueue_in(self.queue(), blocked, self.weight).await;
         }
-        join_all((0..self.count).map(client)).await;
+        join(join_all((0..self.count).map(client)), self.withdraw(run, id, &keys)).await;
+    }
+
+    async fn withdraw(self, run: &Run, id: usize, keys: &str) {
+        let Some(withdrawal) = self.withdrawal.filter(|_| self.asker != Asker::Hold) else { return };
+        let query = || Some(format!("id = {id}").parse().unwrap());
+        for number in 100.. {
+            match withdrawal {
+                Withdrawal::Purges { after_ms } => {
+                    run.enqueue_in(self.queue(), [format!("{keys} n={number}")], self.weight).await;
+                    sleep_ms(after_ms).await;
+                    run.shop.run(Purge { queue: self.queue(), query: query(), operation: None, within: None }).await;
+                }
+                Withdrawal::Pauses { every_ms } => {
+                    let (queue, kind) = (self.queue(), PauseKind::Dequeue);
+                    run.shop.run(Pause { queue, query: query(), kind, for_ms: Some(100) }).await;
+                    sleep_ms(every_ms).await;
+                }
+            }
+        }
     }
 
     async fn take(self, run: &Run, id: usize) -> Delivery {
@@ -203,7 +241,7 @@ async fn slowest_ms((load, spent): (Load, Spent), clients: &[Clients], deadline_
         let mut slowest_ms = 0;
         for _ in 0..3 {
             let began_ms = now_ms();
-            *jobs.lock() = clients.iter().map(|it| it.is_impatient.into()).collect();
+            *jobs.lock() = clients.iter().map(|it| it.may_starve().into()).collect();
             while jobs.lock().contains(&0) {
                 if now_ms() > began_ms + u128::from(deadline_ms) {
                     return Err(jobs.lock().clone());
@@ -326,6 +364,17 @@ fn failure_196_partitions_take_turns_although_each_turn_has_another_lender() {
             Box::pin(slowest_ms((load.clone(), Spent::Zero), &clients, 120_000)).await.is_ok()
         });
     }
+}
+
+#[test]
+fn failure_197_a_queue_whose_items_are_removed_does_not_keep_the_turn_of_items_between_holds() {
+    let removed = Clients { withdrawal: Some(Withdrawal::Purges { after_ms: 400 }), ..Clients::under(0b1) };
+    let holds = Clients { asker: Asker::Hold, count: 7, weight: LIMIT, job_ms: 600, ..Clients::under(0b1) };
+    let load = Load { pools: vec![items_of(0)], event: None, order: Order::Priority, ..Load::random(0) };
+    let clients = [holds, removed, Clients { queue: 1, ..Clients::under(0b1) }];
+    catches(&[Bug::PositionKeepsTurn], || async {
+        Box::pin(slowest_ms((load.clone(), Spent::Zero), &clients, 30_000)).await.is_ok()
+    });
 }
 
 #[test]
