@@ -171,14 +171,14 @@ impl Group {
         caller: Caller,
     ) -> Result<Proposed, ProposeError> {
         // The copy of a wait must be pending at once, so that it learns why it is dropped.
-        let (envelope, is_leader) = (encoded.bytes().clone(), self.leader.is_this_node() && !encoded.is_copy_of_wait());
-        let to = Destination::Here(Arc::clone(self));
+        let is_direct = self.leader.is_this_node() && !encoded.is_copy_of_wait();
+        let (envelope, to) = (encoded.bytes().clone(), Destination::Here(Arc::clone(self)));
         let receipt = NewCommand::receipt(&encoded, CallId::whole, is_unnamed, || to.reporter_of(&encoded));
-        let (was_attempted, state) = (is_leader, Arc::default());
+        let (was_attempted, state) = (is_direct, Arc::default());
         let receipt = receipt.with_state(&state);
         let mut command =
             RoutedCommand { to, envelope, is_retryable, moved_to: None, was_attempted, receipt, caller, state };
-        if is_leader {
+        if is_direct {
             match self.propose_here(encoded, caller).await {
                 Ok(CommandAnswer::Done(outcome)) => return Ok(Proposed::Done(outcome, command.receipt)),
                 Ok(CommandAnswer::Waiting(wait)) => {

@@ -330,7 +330,7 @@ impl Batcher {
         while let Some(next) = self.commands.next_if(|command| {
             builder.has_capacity(command, &self.limits) && !(has_long_write && command.is_long_write())
         }) {
-            // The report that ends it comes first in the batch, so it would stay until its caller has been away for too long.
+            // Reports come first in a batch, so the one that ends this wait would miss it, and it would stay for a caller that is gone.
             if next.answer.is_unwanted() && next.command.is_copy_of_wait() {
                 next.answer.discard();
                 continue;

@@ -90,7 +90,7 @@ impl EncodedCommand {
             }
     }
 
-    /// Whether it is deferrable, and begins such a wait or resends it.
+    /// Whether it is [deferrable](Self::is_deferrable), and begins or resends the wait instead of ending it.
     pub(crate) fn is_copy_of_wait(&self) -> bool {
         self.is_deferrable() && self.granting_request().is_some()
     }

@@ -6,7 +6,9 @@ use std::thread;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use willow_core::command::CallerGone;
-use willow_core::{CallId, RequestId, SpaceNumber, limiter};
+use willow_core::partition::Route;
+use willow_core::queue::{Dequeue, Order};
+use willow_core::{CallId, Request, RequestId, SpaceNumber, limiter};
 use willow_model::{Id, KeyValues, Revision};
 
 use super::*;
@@ -120,6 +122,37 @@ fn batches_keep_the_order_and_the_limits() {
     assert_eq!(names(&next_batch(&mut batcher).unwrap().1), ["a", "b"]);
     assert_eq!(names(&next_batch(&mut batcher).unwrap().1), ["c"]);
     assert!(next_batch(&mut batcher).is_none());
+    assert_eq!(batcher.waiting_commands(), 0);
+}
+
+/// A wait of a worker that also waits in other partitions.
+fn copy_of_wait() -> EncodedCommand {
+    let dequeue = Dequeue {
+        queue: limiter::Selector::Name("q".into()),
+        query: Default::default(),
+        order: Order::Oldest,
+        tolerations: vec![],
+        max_items: 1,
+        lease_ms: None,
+        wait_ms: 30_000,
+        consumer: None,
+        is_prefetch: false,
+        batch: None,
+        version: None,
+    };
+    let command = Command::from(dequeue).routed(Route { is_copy: true, ..Route::default() });
+    let request_id = Some(Request::new(RequestId::new("copy").unwrap(), &command, CallId::first(1)));
+    let envelope = Envelope { space: SpaceNumber::DEFAULT, request_id, entropy: 0, command };
+    EncodedCommand::new(envelope, LogVersion::NEWEST).unwrap()
+}
+
+#[test]
+fn only_the_copy_of_a_wait_is_left_out_if_its_caller_is_gone() {
+    let mut batcher = batcher(|_| {});
+    let _waits = push_command(&mut batcher, 0, copy_of_wait()).unwrap();
+    drop(push_command(&mut batcher, 0, copy_of_wait()).unwrap());
+    drop(push(&mut batcher, "a").unwrap());
+    assert_eq!(names(&next_batch(&mut batcher).unwrap().1), ["-", "a"]);
     assert_eq!(batcher.waiting_commands(), 0);
 }
 
