@@ -248,21 +248,21 @@ impl Router {
     pub(super) async fn correct_explanation(&self, map: &PartitionMap, explanation: &mut Explanation) -> Result<()> {
         self.correct_denials(map, (&mut explanation.denied_by, false), Patience::Full).await?;
         explanation.allowed = explanation.denied_by.is_empty();
+        let bucket_of = |it: &Blocking| global_bucket(map, it.rule, it.override_, it.bucket.as_ref());
+        let denying: Vec<_> = explanation.denied_by.iter().filter_map(bucket_of).collect();
         let (mut buckets, mut shown) = (Vec::new(), Vec::new());
         for rule in &mut explanation.rules {
             let (Some(id), Verdict::Matched(limits)) = (rule.rule, &mut rule.verdict) else { continue };
             for limit in limits {
                 if let Some(bucket) = global_bucket(map, id, limit.override_, limit.bucket.as_ref()) {
+                    limit.allowed = !denying.contains(&bucket);
                     buckets.push(bucket);
                     shown.push(limit);
                 }
             }
         }
         for (limit, total) in shown.into_iter().zip(self.total_usage(map, buckets, Patience::Full).await?) {
-            let (total, fits) = (total.seen_by(false), limit.requested <= total.free());
-            limit.waiting = limit.waiting.max(total.waiting_before(limit.requested));
-            // A partition that still has the loan admits the request, although others wait.
-            limit.allowed = limit.requested == 0 || fits && (limit.allowed || total.admits(limit.requested));
+            limit.waiting = limit.waiting.max(total.seen_by(false).waiting_before(limit.requested));
             limit.used = total.used;
         }
         Ok(())

@@ -239,6 +239,8 @@ fn refusals_and_explanations_name_a_reservation() {
                 costs: Default::default(),
             };
             let explanation = shop.read(explain).await;
+            let limiter::Verdict::Matched(limits) = &explanation.rules[0].verdict else { panic!("{explanation:?}") };
+            assert_eq!((limits[0].allowed, limits[0].used, limits[0].waiting), (false, 1, 1));
             assert_eq!((explanation.allowed, explanation.denied_by), (false, vec![refused]));
             assert!(shop.read(chain).await.links[0].is_reserved);
             shop.run(release_hold(&held)).await;
