@@ -318,6 +318,8 @@ pub enum Bug {
     CutRetryEndsCopy,
     /// Queue: a queue keeps the turn among increments until one of its items starts in that turn.
     PositionKeepsTurn,
+    /// Queue: only the oldest polled channel counts the turns that it loses.
+    OldestPollHidesOthers,
 }
 
 impl Bug {

@@ -173,6 +173,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::FailedWaitEndsCopies
         | Bug::CutRetryEndsCopy
         | Bug::PositionKeepsTurn
+        | Bug::OldestPollHidesOthers
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

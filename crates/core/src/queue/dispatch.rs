@@ -1,6 +1,7 @@
 //! Decides which item goes to which worker: pools of ready channels, the searches in them, and channels that a limit blocks.
 
 pub(super) mod alike_channels;
+pub(super) mod asked_channels;
 pub(super) mod background_search;
 pub(super) mod batches;
 pub(super) mod blocked_lists;

@@ -67,7 +67,9 @@ fn parts_of(fields: &Fields) -> Vec<String> {
         name if name.is_empty() => type_of(field),
         name => format!("{name}: {}", type_of(field)),
     };
-    fields.iter().map(part).collect()
+    let is_skipped =
+        |field: &&syn::Field| field.attrs.iter().any(|it| it.meta.to_token_stream().to_string() == "serde (skip)");
+    fields.iter().filter(|field| !is_skipped(field)).map(part).collect()
 }
 
 /// The variants that a registry generates. Its first entry names the service, and each other one begins with an operation.

@@ -30,6 +30,7 @@ mod preemption;
 mod quotas;
 pub(crate) mod random_model;
 mod reserved_items;
+mod rival_polls;
 mod search;
 pub(crate) mod shares;
 mod startable;

@@ -18,6 +18,7 @@ use willow_model::{
 };
 
 use super::{
+    asked_channels::asked_under,
     blocked_lists::{are_all_empty, awaited_by},
     channel_order::{ChannelOrder, Rank},
     picker::{Picker, may_take, wants},
@@ -66,6 +67,7 @@ pub(super) fn passed_under(
 /// its turn, unless that consumer wants it too, or priorities decide.
 ///
 /// If its polls may reserve nothing, it is soon blocked again, and would hide the others for good. Then some that are drawn follow it.
+/// So do those that requests have [marked](super::asked_channels).
 pub(super) fn passed_channels(
     queues: &Queues,
     parts: &[(Id, u64)],
@@ -80,6 +82,13 @@ pub(super) fn passed_channels(
     {
         passed.extend(passed_from(queues, parts, item, true, cx));
     }
+    let is_ahead = |other: &Slot<Channel>| {
+        let before = item.and_then(|item| rank_to_beat(queues, queues.channel_row(*other).queue, item));
+        !passed.contains(other) && before.is_none_or(|rank| rank_of(queues, *other) < Some(rank))
+    };
+    let asked = asked_under(queues, parts, mix(cx.entropy, cx.revision().0)).take(LOOKED_AT);
+    let asked = asked.filter(is_ahead).map(|other| (0, other)).collect();
+    passed.extend(oldest_unwanted(queues, asked, item, LOOKED_AT, cx));
     passed
 }
 
@@ -176,9 +185,9 @@ fn oldest_unwanted(
 /// Lets the next poll that wants a channel try it, because work of this amount has passed it.
 pub(super) fn show_to_polls(queues: &mut Queues, slot: Slot<Channel>, amount: u64, limiter: &mut Limiter) {
     if let Some(bucket) = awaited_by(queues.channel_row(slot)) {
-        queues
-            .waiting_claims
-            .update(&mut queues.channels, slot, |it| (it.bucket, it.passed_by) = (bucket, Some(amount)));
+        queues.waiting_claims.update(&mut queues.channels, slot, |it| {
+            (it.bucket, it.passed_by, it.is_asked) = (bucket, Some(amount), false)
+        });
         queues.unblock_channel(slot, limiter);
     }
 }

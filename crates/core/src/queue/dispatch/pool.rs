@@ -163,6 +163,16 @@ impl Pools {
         self.items
     }
 
+    /// The bucket of each set that a limit blocks, from this one on and then from the first.
+    pub(in crate::queue) fn blocking_buckets(&self, from: Id) -> impl Iterator<Item = Id> {
+        let from = BlockedBy::Limit { bucket: from, weight: 0 };
+        let sets = self.blocked.range(from..BlockedBy::Pause(Revision(0))).chain(self.blocked.range(..from));
+        sets.filter_map(|(blocked_by, _)| match blocked_by {
+            BlockedBy::Limit { bucket, .. } => Some(*bucket),
+            BlockedBy::Pause(_) => None,
+        })
+    }
+
     /// The channels that each pause blocks.
     pub(in crate::queue) fn paused(&self) -> impl Iterator<Item = (Revision, &ChannelSet)> {
         let sets = self.blocked.range(BlockedBy::Pause(Revision(0))..);

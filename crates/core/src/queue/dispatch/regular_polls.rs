@@ -40,7 +40,7 @@ const MISSED_MAX: usize = 4;
 /// How long it counts that a worker has stayed away.
 const OVERDUE_MS: u64 = 600_000;
 
-/// The channels whose workers have yet to show that they come back, or have stayed away. Derived.
+/// The channels that workers have asked for, and those whose workers have yet to show that they come back or have stayed away. Derived.
 #[derive(Debug, Default)]
 pub(super) struct PolledChannels {
     /// Those with [`Polls::Since`], by their last poll.
@@ -48,6 +48,8 @@ pub(super) struct PolledChannels {
     by_bucket: BTreeSet<(Id, u64, Slot<Channel>)>,
     /// By [`LimitHistory::missed_ms`].
     missed: BTreeSet<(Id, u64, Slot<Channel>)>,
+    /// Those with [`LimitHistory::is_asked`].
+    asked: BTreeSet<(Id, Slot<Channel>)>,
 }
 
 impl PolledChannels {
@@ -57,6 +59,7 @@ impl PolledChannels {
             self.by_bucket.insert((history.bucket, last_ms, slot));
         }
         self.missed.extend(history.missed_ms.map(|at_ms| (history.bucket, at_ms, slot)));
+        self.asked.extend(history.is_asked.then_some((history.bucket, slot)));
     }
 
     pub(super) fn remove(&mut self, slot: Slot<Channel>, queue: Slot<QueueRow>, history: &LimitHistory) {
@@ -67,6 +70,15 @@ impl PolledChannels {
         if let Some(at_ms) = history.missed_ms {
             self.missed.remove(&(history.bucket, at_ms, slot));
         }
+        self.asked.remove(&(history.bucket, slot));
+    }
+
+    /// The [marked](super::asked_channels) channels of a bucket. They begin at a drawn one.
+    pub(super) fn asked(&self, bucket: Id, draw: u64) -> impl Iterator<Item = Slot<Channel>> {
+        let (first, end) = ((bucket, Slot::MIN), (bucket, Slot::MAX));
+        let slots = self.asked.range(first..=end).next_back().map_or(1, |(_, last)| u64::from(last.doc()) + 1);
+        let drawn = (bucket, Slot::of_doc((draw % slots) as u32));
+        self.asked.range(drawn..=end).chain(self.asked.range(first..drawn)).map(|(_, slot)| *slot)
     }
 
     /// Some channels for which a poll counts if it comes now. For the others, it counts if it tries them.

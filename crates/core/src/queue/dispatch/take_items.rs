@@ -8,6 +8,7 @@
 use willow_model::{Id, KeyValues};
 
 use super::{
+    asked_channels::mark_asked,
     blocked_lists::awaited_by,
     crash_suspects::delay_suspect,
     denials::{Found, hold_back},
@@ -214,7 +215,12 @@ pub(in crate::queue) fn take_items(
     if asker == Asker::Newcomer && taken.items.is_empty() && cx.has(Feature::BestItemFirst) {
         note_waiting_claims(queues, &mut picker, cx);
     }
+    let is_denied =
+        taken.items.is_empty() && dequeue.wait_ms == 0 || picker.denied.iter().any(|it| it.passed_by.is_some());
     reserve_for_poll(queues, taken.items.len(), &mut picker, limiter, cx);
+    if asker == Asker::Newcomer && cx.has(Feature::BestItemFirst) && !queues.blocked_sets.is_empty() {
+        mark_asked(queues, is_denied, &mut picker, limiter, cx);
+    }
     if has_claimed && limiter.has_shares() && taken.items.len() == dequeue.items_at_once() {
         withdraw_polled_owners(queues, queue, dequeue, limiter, cx);
     }

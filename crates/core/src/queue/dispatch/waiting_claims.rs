@@ -313,6 +313,7 @@ impl WaitingClaims {
             missed_ms: None,
             polls: Polls::Unknown,
             is_expected: false,
+            is_asked: false,
         };
         let history = channel.limit_history.get_or_insert_with(|| Box::new(first));
         history.bucket = bucket;

@@ -52,6 +52,9 @@ pub(in crate::queue) struct LimitHistory {
     /// Whether a worker has waited for its claim, and may ask again. See [`crate::queue::dispatch::ended_waits`].
     #[serde(rename = "+23 is_expected")]
     pub(in crate::queue) is_expected: bool,
+    /// Whether a request has [marked](crate::queue::dispatch::asked_channels) it since it was last shown to polls.
+    #[serde(rename = "+23 is_asked")]
+    pub(in crate::queue) is_asked: bool,
 }
 
 /// Whether the worker that polls for a channel comes back. See [`crate::queue::dispatch::regular_polls`].
