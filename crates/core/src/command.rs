@@ -7,13 +7,17 @@ pub(crate) mod machine;
 pub(crate) mod operation;
 pub(crate) mod partition;
 pub mod request;
+pub mod targets;
 
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues};
 
 use crate::{
     Feature, LogVersion, SpaceNumber, access, apps, catalogue,
-    command::request::{CallId, Request, RequestId},
+    command::{
+        request::{CallId, Request, RequestId},
+        targets::HiddenTargets,
+    },
     cursor,
     declaration::{Declaration, Growth, Retry},
     journal::AddEntry,
@@ -123,20 +127,23 @@ pub struct OnBehalf {
     pub name: Option<Box<str>>,
     /// What to do.
     pub command: Command,
+    /// What the identity may not see of it. This is not in the log: see [`Command::hide_targets`].
+    #[serde(skip)]
+    pub hidden: HiddenTargets,
 }
 
 impl Command {
     /// The same command for an identity.
     #[must_use]
     pub fn on_behalf_of(self, right: access::Right) -> Self {
-        Self::OnBehalf(Box::new(OnBehalf { right, name: None, command: self }))
+        Self::OnBehalf(Box::new(OnBehalf { right, name: None, command: self, hidden: HiddenTargets::default() }))
     }
 
     /// The same command for an identity, whose name comes into the journal.
     #[must_use]
-    pub fn sent_by(self, identity: &access::Identity) -> Self {
+    pub fn sent_by(self, identity: &access::Identity, hidden: HiddenTargets) -> Self {
         let name = self.is_for_journal().then(|| identity.name.clone());
-        Self::OnBehalf(Box::new(OnBehalf { right: identity.right, name, command: self }))
+        Self::OnBehalf(Box::new(OnBehalf { right: identity.right, name, command: self, hidden }))
     }
 
     /// The command itself, without the identity for which it is done.

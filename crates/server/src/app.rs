@@ -207,9 +207,12 @@ impl App {
     ) -> Result<BoxFuture<'_, Result<Proposed, ProposeError>>, Failure> {
         caller.principal.check_reserved_keys(&command, name)?;
         memory::check(&self.backend, space, &command)?;
-        let command = disk::admit(&self.backend, space, command)?;
+        let mut command = disk::admit(&self.backend, space, command)?;
         // The log refuses the command if the identity has lost rights that this node still believes in.
-        let command = if let Principal::Identity(one) = &caller.principal { command.sent_by(one) } else { command };
+        match &caller.principal {
+            Principal::Identity(one) => command = command.sent_by(one, caller.hidden.clone()),
+            Principal::Anonymous | Principal::Unrestricted => caller.hidden.hide_in(&mut command),
+        }
         let (overlap, request_id, from) = (caller.overlap, caller.request_id, caller.from);
         if overlap == Overlap::May && self.backend.keeps_order(space, &command) {
             caller.receipts.set_sequenced();

@@ -42,6 +42,8 @@ pub(crate) struct Caller {
     pub(crate) tenant: Tenant,
     /// Its identity.
     pub(crate) principal: Principal,
+    /// What it may not see of the resources that its command names.
+    pub(crate) hidden: willow_core::command::targets::HiddenTargets,
     /// The state of access control when the identity was found.
     pub(crate) access: u64,
     /// The path of its endpoint, with the arguments in braces. Empty if it has no endpoint.

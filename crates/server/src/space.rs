@@ -24,6 +24,7 @@ use willow_core::{
     Command, Listing, Operation, Outcome, Read, ReadOperation, ReadReply, SpaceNumber,
     access::{Permission, Right, Scope},
     all_spaces::{Collection, PartOf},
+    command::targets::HiddenTargets,
     id_of,
     limiter::{CheckHold, GetCounter, GetRule, NamedBucket, Selector},
     locker::{CheckSession, GetLock},
@@ -287,12 +288,15 @@ impl InSpace {
         Box::pin(async move {
             let caller = Caller { overlap: caller.overlap.at_most_in_turn(), ..caller };
             caller.turn.wait().await;
-            let hidden = self.restrict(&mut *operation).await?;
-            let failure = match self.propose_command(operation.into_command(), caller).await {
+            operation.restrict(&self.visibility().await?)?;
+            let mut command = operation.into_command();
+            let hidden = self.hidden_among(command.targets()).await?;
+            let caller = Caller { hidden: HiddenTargets::new(&hidden), ..caller };
+            let failure = match self.propose_command(command, caller).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(failure) => failure,
             };
-            Err(self.without_hidden(failure, hidden).await?)
+            Err(self.without_hidden(failure, &hidden).await?)
         })
     }
 
@@ -335,36 +339,34 @@ impl InSpace {
         consistency: Consistency,
     ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
-            let hidden = self.restrict(read.operation()).await?;
+            let (visibility, operation) = (self.visibility().await?, read.operation());
+            operation.restrict(&visibility)?;
+            let targets = operation.targets();
+            let hidden = self.hidden_among(targets.clone()).await?;
+            (0..targets.len()).filter(|at| hidden.contains(&targets[*at])).for_each(|at| operation.hide(at));
             let mut next = match self.read_erased(read.to_read(), consistency).await {
                 Ok(reply) => read.accept(reply)?,
-                Err(failure) => return Err(self.without_hidden(failure, hidden).await?),
+                Err(failure) => return Err(self.without_hidden(failure, &hidden).await?),
             };
             while let Some(lookahead) = next {
                 next = read.accept(self.read_erased(lookahead, consistency).await?)?;
             }
-            let key = self.app.page_key().await?;
-            read.clean(&Visibility { scope: &self.scope, key, principal: &self.principal, space: self.space_name() });
+            read.clean(&visibility);
             Ok(())
         })
     }
 
-    /// Restricts an operation to what the caller may see. Returns the id of a lock that is hidden.
-    async fn restrict(&self, operation: &mut dyn Restrict) -> Result<Option<Id>, Failure> {
+    async fn visibility(&self) -> Result<Visibility<'_>, Failure> {
         let key = self.app.page_key().await?;
-        operation.restrict(&Visibility {
-            scope: &self.scope,
-            key,
-            principal: &self.principal,
-            space: self.space_name(),
-        })?;
-        let mut hidden = None;
-        for (at, target) in operation.targets().into_iter().enumerate() {
+        Ok(Visibility { scope: &self.scope, key, principal: &self.principal, space: self.space_name() })
+    }
+
+    /// Those that do not exist, or that the caller may not see.
+    async fn hidden_among(&self, targets: Vec<Target>) -> Result<Vec<Target>, Failure> {
+        let mut hidden = Vec::new();
+        for target in targets {
             if !self.shows(&target).await? {
-                operation.hide(at);
-                if let Target::Lock(lock) = target {
-                    hidden = Some(lock);
-                }
+                hidden.push(target);
             }
         }
         Ok(hidden)
@@ -401,11 +403,11 @@ impl InSpace {
         }
     }
 
-    /// Removes what the caller may not see from an error. `lock` is a lock that was hidden from the operation.
-    async fn without_hidden(&self, mut failure: Failure, lock: Option<Id>) -> Result<Failure, Failure> {
+    /// Removes what the caller may not see from an error. A lock that was `hidden` from the operation gets its id back.
+    async fn without_hidden(&self, mut failure: Failure, hidden: &[Target]) -> Result<Failure, Failure> {
         let facts = &mut failure.0.facts;
         if facts.lock == Some(NOWHERE) {
-            facts.lock = lock;
+            facts.lock = hidden.iter().find_map(|it| if let Target::Lock(lock) = it { Some(*lock) } else { None });
         }
         if let Some(denied_by) = &mut facts.denied_by {
             let hidden = self.hide_rules(denied_by, |limit| limit.rule).await?;

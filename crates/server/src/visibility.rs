@@ -6,12 +6,23 @@
 //!  it has an id        ──► the resource is looked up; if it is hidden, the operation gets an id that nothing has
 //! ```
 
-/// Operations that name nothing that could be hidden. Ids of sessions and holds are secret.
+/// Operations without key values or a query. Ids of sessions and holds are secret.
 macro_rules! free {
     ($($operation:ty),+ $(,)?) => {
         $(impl Restrict for $operation {
             fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
                 Ok(())
+            }
+        })+
+    };
+}
+
+/// Commands that name only a queue, and their targets in it.
+macro_rules! in_queue {
+    ($($command:ty),+) => {
+        $(impl Restrict for $command {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+                visibility.in_queue(&self.queue, |_| Ok(()))
             }
         })+
     };
@@ -25,7 +36,7 @@ mod items;
 mod queues;
 mod reads;
 
-use willow_api::{ErrorCode, Id, Problem};
+use willow_api::{ErrorCode, Problem};
 use willow_core::{
     Listing, ReadOperation,
     access::{Permission, Reach, Scope},
@@ -40,7 +51,7 @@ use willow_core::{
     },
     locker::{
         Acquire, CreateSession, Downgrade, EndSession, ForceRelease, GetLock, HeartbeatLock, HeartbeatSession,
-        QueryLockHistory, QueryLocks, Release, SessionId, ValidateLock,
+        QueryLockHistory, QueryLocks, Release, ValidateLock,
     },
     queue::{
         CountArchivedLetters, CountHistory, CreateItemGroup, FindUnknownKeys, GetGroupResults, GetItemGroup, GetStats,
@@ -57,12 +68,10 @@ use crate::{
 };
 
 pub(crate) use apps::whole_space;
+pub(crate) use willow_core::command::targets::{NOWHERE, Target};
 
 /// Marks an unsaved rule. No stored rule has a name with a control character.
 const UNSAVED: char = '\0';
-
-/// No resource has this id.
-pub(crate) const NOWHERE: Id = Id::from_u128(0);
 
 /// What a caller may see, for one call.
 #[derive(Clone, Copy, Debug)]
@@ -73,26 +82,12 @@ pub(crate) struct Visibility<'a> {
     pub(crate) space: &'a str,
 }
 
-/// A resource of which an operation has only the id.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Target {
-    Lock(Id),
-    Counter(Id),
-    Rule(Selector),
-    Channel(Selector, Id),
-    Item(Selector, Id),
-    /// All locks of a session.
-    Session(SessionId),
-    /// The counter of a hold.
-    Hold(Id),
-}
-
 /// An operation that can be restricted to what its caller may see.
 pub(crate) trait Restrict: Send {
     /// Joins the scope with the queries of the operation, or refuses the operation for what it names.
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure>;
 
-    /// The resources that must be looked up, because the operation has only their ids.
+    /// The resources that must be looked up, because a read has only their ids. For commands, see [`willow_core::Command::targets`].
     fn targets(&self) -> Vec<Target> {
         Vec::new()
     }
@@ -232,7 +227,7 @@ macro_rules! with_key_values {
     };
 }
 
-with_key_values!(Increment, Decrement, CreateRule, CreateItemGroup, GetItemGroup, GetGroupResults);
+with_key_values!(Increment, Decrement, CreateRule, CreateOverride, CreateItemGroup, GetItemGroup, GetGroupResults);
 
 impl Restrict for SetCounter {
     /// This checks no limit. So a counter could use up limits that it shares with others.
@@ -241,7 +236,7 @@ impl Restrict for SetCounter {
     }
 }
 
-/// Operations on a lock or a counter, given by its id.
+/// Reads of a lock or a counter, given by its id.
 macro_rules! with_id {
     ($($operation:ty: $target:ident($field:ident)),+ $(,)?) => {
         $(impl Restrict for $operation {
@@ -260,53 +255,17 @@ macro_rules! with_id {
     };
 }
 
-/// No session has this id.
-const NO_SESSION: SessionId = SessionId(0);
+with_id!(GetLock: Lock(lock), ValidateLock: Lock(lock), GetLockChain: Lock(lock), GetCounter: Counter(counter));
 
-/// A heartbeat renews everything that the session holds. A caller who has lost the right to some of it must not keep
-/// it.
-impl Restrict for HeartbeatSession {
-    fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
-        Ok(())
-    }
+// These name nothing but their targets.
+free!(HeartbeatSession, HeartbeatLock, HeartbeatHold, Release, Downgrade, ForceRelease);
+free!(UpdateRule, ResetRule, DeleteRule, UpdateOverride, DeleteOverride);
 
-    fn targets(&self) -> Vec<Target> {
-        vec![Target::Session(self.session)]
-    }
-
-    fn hide(&mut self, _: usize) {
-        self.session = NO_SESSION;
-    }
-}
-
-impl Restrict for HeartbeatLock {
-    fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
-        Ok(())
-    }
-
-    fn targets(&self) -> Vec<Target> {
-        vec![Target::Lock(self.lock), Target::Session(self.session)]
-    }
-
-    fn hide(&mut self, target: usize) {
-        match target {
-            0 => self.lock = NOWHERE,
-            _ => self.session = NO_SESSION,
-        }
-    }
-}
-
-with_id! {
-    HeartbeatHold: Hold(hold), Release: Lock(lock), Downgrade: Lock(lock), ForceRelease: Lock(lock), GetLock: Lock(lock),
-    ValidateLock: Lock(lock), GetLockChain: Lock(lock), GetCounter: Counter(counter),
-}
-
-/// Operations on a rule, or on something that belongs to it. If they have key values, these must be in the scope, too.
+/// Reads of a rule, or of something that belongs to it.
 macro_rules! with_rule {
-    ($($operation:ty $(: $field:ident)?),+ $(,)?) => {
+    ($($operation:ty),+ $(,)?) => {
         $(impl Restrict for $operation {
-            fn restrict(&mut self, _visibility: &Visibility<'_>) -> Result<(), Failure> {
-                $(_visibility.check(&self.$field)?;)?
+            fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
                 Ok(())
             }
 
@@ -321,7 +280,7 @@ macro_rules! with_rule {
     };
 }
 
-with_rule!(GetRule, UpdateRule, ResetRule, DeleteRule, CreateOverride: key_values, GetOverride, UpdateOverride, DeleteOverride);
+with_rule!(GetRule, GetOverride);
 
 impl Restrict for QueryOverrides {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {

@@ -105,7 +105,7 @@ fn settings_are_there_as_they_were_and_as_they_are() {
         changed: Change::default(),
         person: None,
     };
-    logged.apply(Command::from(update_rule("a", Some("b"), 2)).sent_by(&identity)).unwrap();
+    logged.apply(Command::from(update_rule("a", Some("b"), 2)).sent_by(&identity, Default::default())).unwrap();
     let entries = logged.look(&ALL);
     let [updated, created] = &entries[..] else { panic!("{entries:?}") };
     let settings = |name: &str, limit| {

@@ -31,7 +31,8 @@ pub(crate) struct EncodedCommand {
 impl EncodedCommand {
     /// Encodes a command for a log of this version. It is refused if such a log cannot represent the value of a new field.
     pub(crate) fn new(envelope: Envelope, version: LogVersion) -> Result<Self, ProposeError> {
-        let envelope = Box::new(envelope);
+        let mut envelope = Box::new(envelope);
+        envelope.command.hide_targets();
         let (bytes, since) = record::encode_envelope(version.layout(), &envelope).map_err(encoding_error)?;
         if since > version {
             return Err(ProposeError::Refused(Refusal::NodeTooOld { version: since }));

@@ -7,6 +7,7 @@ pub(super) mod hidden;
 pub(super) mod issuers;
 pub(super) mod login;
 pub(super) mod provider;
+mod retries;
 mod side_effects;
 pub(super) mod tls;
 mod token_metrics;

@@ -11,40 +11,32 @@ use willow_core::{
 use super::{NOWHERE, Restrict, Target, Visibility};
 use crate::reply::Failure;
 
-/// Operations on an item. A lease token alone does not prove enough, because it is short.
+/// Reads of an item.
 macro_rules! with_item {
-    ($($operation:ty: $($field:ident).+),+ $(,)?) => {
-        $(impl Restrict for $operation {
+    ($($read:ty),+) => {
+        $(impl Restrict for $read {
             fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
                 visibility.in_queue(&self.queue, |_| Ok(()))
             }
 
             fn targets(&self) -> Vec<Target> {
-                vec![Target::Item(self.queue.clone(), self.$($field).+)]
+                vec![Target::Item(self.queue.clone(), self.item)]
             }
 
             fn hide(&mut self, _: usize) {
-                self.$($field).+ = NOWHERE;
+                self.item = NOWHERE;
             }
         })+
     };
 }
 
-with_item!(GetItemChain: item, AwaitResult: item);
-with_item!(GetItem: item, Nack: delivered.item, Release: delivered.item, Extend: delivered.item);
+with_item!(GetItem, GetItemChain);
+in_queue!(AwaitResult, Ack, Nack, Release, Extend);
 
 impl Restrict for CancelItem {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         self.within = Some(visibility.scope.reach());
         visibility.in_queue(&self.queue, |_| Ok(()))
-    }
-
-    fn targets(&self) -> Vec<Target> {
-        vec![Target::Item(self.queue.clone(), self.item)]
-    }
-
-    fn hide(&mut self, _: usize) {
-        self.item = NOWHERE;
     }
 }
 
@@ -53,44 +45,12 @@ impl Restrict for Reschedule {
         let Self { queue, query, .. } = self;
         visibility.in_queue(queue, |visibility| visibility.some_query(query))
     }
-
-    fn targets(&self) -> Vec<Target> {
-        self.item.into_iter().map(|item| Target::Item(self.queue.clone(), item)).collect()
-    }
-
-    fn hide(&mut self, _: usize) {
-        self.item = Some(NOWHERE);
-    }
 }
 
 impl Restrict for Redrive {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, query, .. } = self;
         visibility.in_queue(queue, |visibility| visibility.some_query(query))
-    }
-
-    fn targets(&self) -> Vec<Target> {
-        self.corrected.iter().map(|corrected| Target::Item(self.queue.clone(), corrected.item)).collect()
-    }
-
-    fn hide(&mut self, _: usize) {
-        if let Some(corrected) = &mut self.corrected {
-            corrected.item = NOWHERE;
-        }
-    }
-}
-
-impl Restrict for Ack {
-    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
-        visibility.in_queue(&self.queue, |_| Ok(()))
-    }
-
-    fn targets(&self) -> Vec<Target> {
-        self.items.iter().map(|item| Target::Item(self.queue.clone(), item.item)).collect()
-    }
-
-    fn hide(&mut self, target: usize) {
-        self.items[target].item = NOWHERE;
     }
 }
 
@@ -113,15 +73,6 @@ impl Restrict for Settle {
             }
             Ok(())
         })
-    }
-
-    fn targets(&self) -> Vec<Target> {
-        let items = self.settlements.iter().map(|settlement| settlement.delivered.item);
-        items.map(|item| Target::Item(self.queue.clone(), item)).collect()
-    }
-
-    fn hide(&mut self, target: usize) {
-        self.settlements[target].delivered.item = NOWHERE;
     }
 }
 

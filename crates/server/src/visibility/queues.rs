@@ -166,7 +166,7 @@ with_key_values_in_queue! {
     PrepareChannel: key_values, PauseSchedule: key_values, GetSchedule: key_values, DeleteSchedule: key_values,
 }
 
-/// Operations on a channel.
+/// Reads of a channel.
 macro_rules! with_channel {
     ($($operation:ty),+ $(,)?) => {
         $(impl Restrict for $operation {
@@ -200,19 +200,12 @@ impl Restrict for CountItemsAhead {
     }
 }
 
-with_channel!(GetChannel, ExplainChannel, PatchMetadata);
+with_channel!(GetChannel, ExplainChannel);
+in_queue!(PatchMetadata);
 
 impl Restrict for DeleteChannel {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         self.within = Some(visibility.scope.reach());
         visibility.in_queue(&self.queue, |_| Ok(()))
-    }
-
-    fn targets(&self) -> Vec<Target> {
-        vec![Target::Channel(self.queue.clone(), self.channel)]
-    }
-
-    fn hide(&mut self, _: usize) {
-        self.channel = NOWHERE;
     }
 }

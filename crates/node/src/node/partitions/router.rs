@@ -12,7 +12,7 @@ use willow_core::{
     Command, Feature, Outcome, Read, ReadOperation, ReadReply, Refusal, RequestId, SpaceNumber,
     access::Right,
     changes::ChangePlace,
-    command::OnBehalf,
+    command::{OnBehalf, targets::HiddenTargets},
     partition::{
         Expectation, GetPartition, MappedPartition, PageStart, PartitionCommand, PartitionError, PartitionMap,
         PartitionOutcome, PartitionView, Route, RoutedRead, RoutedReply, ValueHash,
@@ -85,7 +85,7 @@ impl RoutingState {
 pub(super) struct Call {
     pub(super) request: Option<RequestId>,
     caller: Caller,
-    identity: Option<(Right, Option<Box<str>>)>,
+    identity: Option<(Right, Option<Box<str>>, HiddenTargets)>,
     pub(super) wait: Arc<WaitState>,
 }
 
@@ -111,7 +111,7 @@ impl Call {
     /// Separates the identity from a command.
     pub(super) fn of(command: Command, request: Option<RequestId>, caller: Caller) -> (Self, Command) {
         let (identity, command) = match command {
-            Command::OnBehalf(it) => (Some((it.right, it.name)), it.command),
+            Command::OnBehalf(it) => (Some((it.right, it.name, it.hidden)), it.command),
             command => (None, command),
         };
         (Self { request, caller, identity, ..Self::default() }, command)
@@ -306,8 +306,8 @@ impl Router {
         if route.is_some() && self.outage(space).is_some_and(|outage| outage.is_paused) {
             return Box::pin(std::future::ready(Err(PartitionError::Paused.into())));
         }
-        if let Some((right, name)) = call.identity.clone() {
-            command = Command::OnBehalf(Box::new(OnBehalf { right, name, command }));
+        if let Some((right, name, hidden)) = call.identity.clone() {
+            command = Command::OnBehalf(Box::new(OnBehalf { right, name, command, hidden }));
         }
         let proposing = match route {
             Some(route) => self.node.propose_at(space, command.routed(route), call.request, call.caller),

@@ -1,0 +1,123 @@
+//! A caller with a narrow grant gets the first response again, also if its request has removed what it names.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use super::access::Guarded;
+use crate::tests::harness::CLIENT;
+
+/// A caller in the space `shop`, which has the queue `q`.
+struct Client<'a> {
+    guarded: &'a Guarded,
+    token: String,
+    calls: u64,
+}
+
+impl Client<'_> {
+    /// Sends a write twice, as if the first response had been lost. Returns that response.
+    async fn twice(&mut self, method: Method, path: &str, body: Value) -> Value {
+        self.calls += 1;
+        let (authorization, id) = (format!("Bearer {}", self.token), self.calls.to_string());
+        let headers =
+            [("content-type", "application/json"), CLIENT, ("authorization", &authorization), ("idempotency-key", &id)];
+        let send = async || {
+            let reply = self.guarded.server.send(method.clone(), path, &headers, body.to_string()).await;
+            (reply.status, reply.json())
+        };
+        let (first, second) = (send().await, send().await);
+        assert!(first.0.is_success(), "{method} {path}: {first:?}");
+        assert_eq!(first, second, "{method} {path}");
+        first.1
+    }
+
+    async fn post(&mut self, path: &str, body: Value) -> Value {
+        self.twice(Method::POST, path, body).await
+    }
+
+    async fn delete(&mut self, path: &str) {
+        self.twice(Method::DELETE, path, Value::Null).await;
+    }
+
+    async fn enqueue(&mut self) -> Value {
+        self.post("/v1/queues/q/items", json!({"key_values": {"tenant": "a"}})).await
+    }
+
+    /// The id and the lease token of a new item.
+    async fn take(&mut self) -> Value {
+        self.enqueue().await;
+        lease_of(&self.post("/v1/queues/q/dequeue", json!({})).await["items"][0])
+    }
+
+    /// `foreign` is a running item that it may not see.
+    async fn end_items(&mut self, foreign: Option<&Value>) {
+        let lease = self.take().await;
+        let ack = format!("/v1/queues/q/items/{}/ack", text(&lease["item"]));
+        self.post(&ack, json!({"lease_token": lease["lease_token"]})).await;
+
+        let items = json!([self.take().await, foreign.unwrap_or(&lease)]);
+        let acked = self.post("/v1/queues/q/items/ack", json!({"items": items})).await;
+        assert!(acked["results"][0]["error"].is_null(), "{acked}");
+        assert_eq!(acked["results"][1]["error"]["code"], "ITEM_NOT_FOUND", "{acked}");
+
+        let mut settlement = self.take().await;
+        settlement["action"] = "ack".into();
+        self.enqueue().await;
+        let settled = self.post("/v1/queues/q/settle", json!({"items": [settlement], "next": {}})).await;
+        assert_eq!(settled["next"].as_array().map(Vec::len), Some(1), "{settled}");
+
+        let item = self.enqueue().await;
+        self.delete(&format!("/v1/queues/q/items/{}", text(&item["item"]))).await;
+        self.delete(&format!("/v1/queues/q/channels/{}", text(&item["channel"]))).await;
+    }
+
+    async fn end_locks_and_rules(&mut self) {
+        for is_forced in [false, true] {
+            let held = self.post("/v1/locks", json!({"key_values": {"tenant": "a"}})).await;
+            let lock = format!("/v1/locks/{}", text(&held["locks"][0]["lock"]));
+            if is_forced {
+                self.delete(&lock).await;
+            } else {
+                self.post(&format!("{lock}/release"), json!({"session": held["session"]})).await;
+            }
+        }
+        self.post("/v1/limiter/rules", json!({"name": "own", "key_values": {"tenant": "a"}, "limit": 9})).await;
+        self.delete("/v1/limiter/rules/own").await;
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_else(|| panic!("{value}"))
+}
+
+fn lease_of(delivery: &Value) -> Value {
+    json!({"item": delivery["item"], "lease_token": delivery["lease_token"]})
+}
+
+#[tokio::test]
+async fn failure_201_a_retry_is_replayed_although_its_target_is_gone() {
+    for (is_partitioned, is_tenant) in [(false, true), (true, true), (false, false), (true, false)] {
+        let mut guarded = Guarded::start().await;
+        guarded.server.token.clone_from(&guarded.admin);
+        guarded.server.enter_shop().await;
+        let server = &guarded.server;
+        server.post("/v1/queues", &json!({"name": "q"})).await.ok(201);
+        if is_partitioned {
+            server.partition("tenant", 3).await;
+        }
+        server.post("/v1/queues/q/items", &json!({"key_values": {"tenant": "b"}})).await.ok(201);
+        let foreign = lease_of(&server.post("/v1/queues/q/dequeue", &json!({})).await.ok(200)["items"][0]);
+        let mut grant = json!({"allow": ["operator"], "space": "shop"});
+        if is_tenant {
+            grant["where"] = "tenant = \"a\"".into();
+        } else {
+            grant["queues"] = json!(["q"]);
+        }
+        let mut client = Client { guarded: &guarded, token: guarded.add("narrow", grant).await, calls: 0 };
+        client.end_items(is_tenant.then_some(&foreign)).await;
+        if is_tenant {
+            client.end_locks_and_rules().await;
+        }
+        let acked = server.post("/v1/queues/q/items/ack", &json!({"items": [foreign]})).await.ok(200);
+        assert!(acked["results"][0]["error"].is_null(), "the hidden item was touched: {acked}");
+    }
+}
