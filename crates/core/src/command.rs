@@ -130,20 +130,35 @@ pub struct OnBehalf {
     /// What the identity may not see of it. This is not in the log: see [`Command::hide_targets`].
     #[serde(skip)]
     pub hidden: HiddenTargets,
+    /// See [`access::Identity::grants_changed_ms`]. This is not in the log either.
+    #[serde(skip)]
+    pub grants_changed_ms: u64,
 }
 
 impl Command {
     /// The same command for an identity.
     #[must_use]
     pub fn on_behalf_of(self, right: access::Right) -> Self {
-        Self::OnBehalf(Box::new(OnBehalf { right, name: None, command: self, hidden: HiddenTargets::default() }))
+        Self::OnBehalf(Box::new(OnBehalf {
+            right,
+            name: None,
+            command: self,
+            hidden: HiddenTargets::default(),
+            grants_changed_ms: 0,
+        }))
     }
 
     /// The same command for an identity, whose name comes into the journal.
     #[must_use]
     pub fn sent_by(self, identity: &access::Identity, hidden: HiddenTargets) -> Self {
         let name = self.is_for_journal().then(|| identity.name.clone());
-        Self::OnBehalf(Box::new(OnBehalf { right: identity.right, name, command: self, hidden }))
+        Self::OnBehalf(Box::new(OnBehalf {
+            right: identity.right,
+            name,
+            command: self,
+            hidden,
+            grants_changed_ms: identity.grants_changed_ms(),
+        }))
     }
 
     /// The command itself, without the identity for which it is done.

@@ -320,6 +320,10 @@ pub enum Bug {
     PositionKeepsTurn,
     /// Queue: only the oldest polled channel counts the turns that it loses.
     OldestPollHidesOthers,
+    /// Node: a retried dequeue looks for its first attempt only where the caller's new grants lead.
+    RetryFollowsNewGrants,
+    /// Node: the first message of the leader makes a node trust what it knows of identities.
+    ContactConfirmsRights,
 }
 
 impl Bug {

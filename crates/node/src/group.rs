@@ -82,6 +82,8 @@ pub(crate) struct Group {
     catch_up_target: Mutex<repair::CatchUpTarget>,
     /// The time of the last contact to a leader, in monotonic ms.
     last_leader_contact_ms: AtomicU64,
+    /// See [`Group::absences`].
+    absences: AtomicU64,
     is_stopping: AtomicBool,
     /// This node has just got the group, and may have read a newer state from another one before.
     pub(crate) may_be_behind: AtomicBool,
@@ -229,6 +231,7 @@ impl Group {
             health,
             log,
             last_leader_contact_ms: AtomicU64::new(clock.monotonic_ms()),
+            absences: AtomicU64::new(1),
             clock,
             entropy: Arc::clone(&config.entropy),
             tasks,
@@ -353,7 +356,20 @@ impl Group {
 
     /// A leader has sent something.
     pub(crate) fn note_leader_contact(&self) {
-        self.last_leader_contact_ms.store(self.clock.monotonic_ms(), Ordering::Relaxed);
+        let now_ms = self.clock.monotonic_ms();
+        if now_ms.saturating_sub(self.last_leader_contact_ms.load(Ordering::Relaxed)) > self.recent_ms() {
+            self.absences.fetch_add(1, Ordering::SeqCst);
+        }
+        self.last_leader_contact_ms.store(now_ms, Ordering::SeqCst);
+    }
+
+    /// How often this node has started, or has heard of a leader again. Each time, it may have to catch up.
+    pub(crate) fn absences(&self) -> u64 {
+        self.absences.load(Ordering::SeqCst)
+    }
+
+    fn recent_ms(&self) -> u64 {
+        RECENT_MS + 2 * self.consensus.round_trip_ms()
     }
 
     /// Whether this node has heard of the leader, or as the leader of a majority, a moment ago. If not, it may have been
@@ -370,7 +386,7 @@ impl Group {
             }
             Leader::Unknown => None,
         };
-        since.is_some_and(|since| since <= Duration::from_millis(RECENT_MS + 2 * self.consensus.round_trip_ms()))
+        since.is_some_and(|since| since <= Duration::from_millis(self.recent_ms()))
     }
 
     /// Updates the health if the leader or the majority has not been heard for some time.

@@ -10,6 +10,7 @@ use std::{
 };
 
 use axum::response::Response;
+use futures_util::{FutureExt as _, TryFutureExt as _, future::select_ok};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -252,7 +253,7 @@ impl App {
     }
 
     /// If this node was stopped or cut off for a moment, the caller may have lost rights in the meantime. So this asks the leader.
-    /// Without a leader, only stale reads are possible. [`App::check_stale`] limits them.
+    /// Without a leader, only stale reads are possible. [`App::check_reader`] limits them.
     ///
     /// `permission` is the one that the call needs.
     pub(crate) async fn confirm_rights(
@@ -315,12 +316,29 @@ impl App {
         self.needs_administrator.get() == Some(&true) && !self.backend.directory().is_on
     }
 
+    /// Waits a moment for the changes of identities that this node has missed.
+    pub(crate) async fn catch_up_on_rights(&self) {
+        let _unless_late = tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory()).await;
+    }
+
+    /// Refuses a read if this node cannot know whether its caller still has its rights. A write needs no such check, because its group
+    /// refuses rights that are lost.
+    pub(crate) async fn check_reader(&self, principal: &Principal, consistency: Consistency) -> Result<(), Failure> {
+        match (principal, consistency) {
+            (Principal::Identity(_), Consistency::Stale) => self.check_contact(),
+            (Principal::Identity(identity), Consistency::Linearizable) if !self.backend.has_new_directory() => {
+                let by_catalogue = self.backend.refresh_directory().map_ok(|()| self.has_lost_rights(principal));
+                let asked = [by_catalogue.boxed(), self.backend.is_fenced(identity.right)];
+                let (has_lost_rights, _) = select_ok(asked).await.map_err(refusal::read_error)?;
+                if has_lost_rights { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// A stale read needs no leader. But a node that is cut off would never learn that an identity has lost its rights.
-    pub(crate) fn check_stale(&self, principal: &Principal, consistency: Consistency) -> Result<(), Failure> {
-        if consistency == Consistency::Linearizable
-            || !matches!(principal, Principal::Identity(_))
-            || !self.is_cut_off()
-        {
+    fn check_contact(&self) -> Result<(), Failure> {
+        if !self.is_cut_off() {
             return Ok(());
         }
         let detail = "this node has no contact with the others, and cannot verify whether you may still read this; use \

@@ -42,6 +42,16 @@ pub(crate) trait Backend: std::fmt::Debug + Send + Sync + 'static {
         self.node().has_new_directory()
     }
 
+    /// See [`Node::is_directory_behind`].
+    fn is_directory_behind(&self) -> bool {
+        self.node().is_directory_behind()
+    }
+
+    /// See [`Node::is_fenced`].
+    fn is_fenced(&self, right: willow_core::access::Right) -> BoxFuture<'_, Result<bool, ReadError>> {
+        self.node().is_fenced(right)
+    }
+
     /// See [`Node::refresh_directory`].
     fn refresh_directory(&self) -> BoxFuture<'_, Result<(), ReadError>> {
         self.node().refresh_directory()

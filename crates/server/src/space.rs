@@ -113,7 +113,7 @@ impl InSpaces {
         match self {
             Self::One(space) => Ok(space.read(Q::new(query), consistency).await?.map(|view| (None, view))),
             Self::All(app, principal) => {
-                app.check_stale(principal, consistency)?;
+                app.check_reader(principal, consistency).await?;
                 let spaces = AllSpaces::list(app, consistency).await?;
                 Ok(spaces.query::<Q>(query).await?.map(|(space, view)| (Some(spaces.name(space)), view)))
             }
@@ -203,9 +203,9 @@ impl InSpace {
         self.principal.right()
     }
 
-    /// See [`App::check_stale`].
-    pub(crate) fn check_stale(&self, consistency: Consistency) -> Result<(), Failure> {
-        self.app.check_stale(&self.principal, consistency)
+    /// See [`App::check_reader`].
+    pub(crate) async fn check_reader(&self, consistency: Consistency) -> Result<(), Failure> {
+        self.app.check_reader(&self.principal, consistency).await
     }
 
     /// The number of the space.
@@ -323,7 +323,7 @@ impl InSpace {
         read: R,
         consistency: Consistency,
     ) -> Result<R::Reply, Failure> {
-        self.app.check_stale(&self.principal, consistency)?;
+        self.app.check_reader(&self.principal, consistency).await?;
         if self.scope.is_all() {
             return reply_to::<R>(self.read_erased(read.into(), consistency).await?);
         }

@@ -174,6 +174,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::CutRetryEndsCopy
         | Bug::PositionKeepsTurn
         | Bug::OldestPollHidesOthers
+        | Bug::RetryFollowsNewGrants
+        | Bug::ContactConfirmsRights
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes
         | Bug::NewLenderHasNoTurns

@@ -95,6 +95,16 @@ impl Row for Identity {
 }
 
 impl Identity {
+    /// A time after which its grants have not changed, in ms since the Unix epoch. Those of a person follow their groups without a note.
+    #[must_use]
+    pub fn grants_changed_ms(&self) -> u64 {
+        match (&self.person, self.right.epoch) {
+            (Some(_), _) => u64::MAX,
+            (None, 0) => 0,
+            (None, _) => self.changed.at_ms,
+        }
+    }
+
     /// Its tokens.
     pub fn tokens(&self) -> impl Iterator<Item = &Token> {
         self.proofs.iter().filter_map(|proof| if let Proof::Token(token) = proof { Some(token) } else { None })

@@ -14,6 +14,12 @@ impl Machine {
         wanted.filter(|right| self.default.fences.is_needed(*right)).collect()
     }
 
+    /// Whether these rights do not count here any more.
+    #[must_use]
+    pub fn is_fenced(&self, right: Right) -> bool {
+        self.default.fences.refuses(right)
+    }
+
     pub(crate) fn fence(&mut self, right: Right) -> Reply {
         // A retry must not end the waits that the identity has started with the rights it has now.
         if !self.default.fences.is_needed(right) {

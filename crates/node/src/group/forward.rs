@@ -31,9 +31,9 @@ use crate::runtime::tasks::{Tasks, timeout};
 use crate::write::caller::Caller;
 use crate::write::command_answer::{AnswerSender, CommandAnswer};
 use crate::write::encoded_command::EncodedCommand;
-use crate::write::pending_outcome::{PendingOutcome, Proposed, WaitState};
+use crate::write::pending_outcome::{PendingOutcome, Proposed};
 use crate::write::proposer::ClaimedBatch;
-use crate::write::receipt::{CallerGoneReporter, GoneCaller};
+use crate::write::receipt::{CallerGoneReporter, GoneCaller, WaitState};
 use crate::write::waiting_callers::WaitHandle;
 use crate::{GroupId, ProposeError, Receipt, Unavailable};
 

@@ -9,6 +9,7 @@ use futures_util::future::{BoxFuture, join_all};
 use willow_core::access::{self, Directory, Identity, Right};
 use willow_core::catalogue::GroupState;
 use willow_core::{Command, LogVersion, Outcome, RequestId, SpaceNumber, machine};
+use willow_model::bugs::{self, Bug};
 
 use super::{Inner, Node};
 use crate::group::Group;
@@ -62,7 +63,24 @@ impl Node {
     /// Whether [`Node::directory`] can be old only by a moment. It may be older if this node was stopped or cut off.
     #[must_use]
     pub fn has_new_directory(&self) -> bool {
-        self.inner.catalogue.has_contact()
+        self.inner.catalogue.has_contact() && !self.is_directory_behind()
+    }
+
+    /// Whether this node has started or has regained contact since the last [`Node::refresh_directory`].
+    #[must_use]
+    pub fn is_directory_behind(&self) -> bool {
+        let catalogue = &self.inner.catalogue;
+        self.inner.directory_absences.load(Ordering::SeqCst) < catalogue.absences()
+            && !catalogue.leader.is_this_node_alone()
+            && !bugs::is_on(Bug::ContactConfirmsRights)
+    }
+
+    /// Whether an identity has lost these rights, by the fences of the first group with data. This needs no leader of the catalogue.
+    ///
+    /// # Errors
+    /// If that group has no leader.
+    pub fn is_fenced(&self, right: Right) -> BoxFuture<'_, Result<bool, ReadError>> {
+        Box::pin(self.read(move |machine| machine.is_fenced(right)))
     }
 
     /// Asks the leader for changes of [`Node::directory`].
@@ -71,8 +89,10 @@ impl Node {
     /// If no leader answers.
     pub fn refresh_directory(&self) -> BoxFuture<'_, Result<(), ReadError>> {
         Box::pin(async move {
+            let absences = self.inner.catalogue.absences();
             self.inner.catalogue.read(|_| ()).await?;
             self.inner.update_directory();
+            self.inner.directory_absences.fetch_max(absences, Ordering::SeqCst);
             Ok(())
         })
     }

@@ -84,6 +84,7 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         space_groups: RwLock::default(),
         moved_queues: RwLock::default(),
         directory: RwLock::default(),
+        directory_absences: 0.into(),
         moves_wanted: Arc::default(),
         groups_changed: Arc::default(),
         loads: LoadSamples::default(),

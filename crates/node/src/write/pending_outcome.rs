@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use willow_core::Outcome;
 use willow_core::limits::CALLER_AWAY_MS;
 
+use super::receipt::WaitState;
 use crate::runtime::tasks::{Tasks, timeout};
 use crate::{ProposeError, Receipt};
 
@@ -49,15 +50,6 @@ pub struct PendingOutcome {
     pub(crate) outcome: BoxFuture<'static, Result<(Outcome, Receipt), ProposeError>>,
     pub(crate) tasks: Arc<dyn Tasks>,
     pub(crate) state: Arc<WaitState>,
-}
-
-/// What a waiting command is told by its caller.
-#[derive(Debug, Default)]
-pub(crate) struct WaitState {
-    /// The caller retries the request by itself, so the command must not be tried again. It may have been refused since.
-    pub(crate) is_left: AtomicBool,
-    /// The request has waited in several partitions and has its answer, so the remaining waits keep no position.
-    pub(crate) is_answered: AtomicBool,
 }
 
 impl PendingOutcome {

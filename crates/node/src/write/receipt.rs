@@ -1,13 +1,12 @@
 //! Makes sure that the log knows of callers who went away before they had their answer.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use willow_core::command::CallerGone;
 use willow_core::{Outcome, SpaceNumber};
 use willow_model::bugs::{self, Bug};
 
-use super::pending_outcome::WaitState;
 use crate::ProposeError;
 
 /// A caller that is gone, and the space of its request.
@@ -28,6 +27,15 @@ pub(crate) trait CallerGoneReporter: std::fmt::Debug + Send + Sync {
     fn follows_moves(&self) -> bool {
         false
     }
+}
+
+/// What a waiting command is told by its caller.
+#[derive(Debug, Default)]
+pub(crate) struct WaitState {
+    /// The caller retries the request by itself, so the command must not be tried again. It may have been refused since.
+    pub(crate) is_left: AtomicBool,
+    /// The request has waited in several partitions and has its answer, so the remaining waits keep no position.
+    pub(crate) is_answered: AtomicBool,
 }
 
 /// Stands for a caller until the answer has reached it.

@@ -37,7 +37,14 @@ pub(crate) fn identify(
     headers: &HeaderMap,
     certificate: Option<&ClientCertificate>,
 ) -> Result<Principal, Unidentified> {
-    let Some(outage) = app.backend.outage() else { return look_up(app, headers, certificate) };
+    let Some(outage) = app.backend.outage() else {
+        return look_up(app, headers, certificate).map_err(|unknown| {
+            // The token may be newer than what this node knows.
+            let may_be_new =
+                unknown.keys_url.is_none() && token(headers).is_some() && app.backend.is_directory_behind();
+            if may_be_new { Failure::from(refusal::unavailable(&Unavailable::NoLeader)).into() } else { unknown }
+        });
+    };
     // A node that has lost data may not know a valid token, or even that access control is on.
     match look_up(app, headers, certificate) {
         Ok(principal)

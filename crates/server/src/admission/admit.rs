@@ -35,6 +35,19 @@ use crate::{
 };
 use batch::Batch;
 
+/// What was just read again for a request, so that it does not wait for that twice.
+#[derive(Clone, Copy, Debug)]
+struct Renewed {
+    /// Who may do what.
+    directory: bool,
+    /// The keys of the caller's issuer.
+    keys: bool,
+}
+
+impl Renewed {
+    const NOTHING: Self = Self { directory: false, keys: false };
+}
+
 /// The service of one connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Admit(pub(crate) Arc<Connection>);
@@ -78,27 +91,32 @@ impl Admit {
         if let Some(protocol) = Protocol::of(&routed.request, routed.endpoint) {
             let running = Running::new(self, via);
             return protocol.wrap(match routed.endpoint {
-                Some(_) => self.admit(routed, running, false),
+                Some(_) => self.admit(routed, running, Renewed::NOTHING),
                 None => Admitted::refused(gateway::unknown_method(), running),
             });
         }
         if !cross_origin::is_for_allowed_pages(&routed.request, &self.config) {
-            return self.admit(routed, Running::new(self, via), false);
+            return self.admit(routed, Running::new(self, via), Renewed::NOTHING);
         }
         let admit = self.clone();
         let mut service = FOR_ALLOWED_PAGES.layer(tower::service_fn(move |request| {
-            admit.admit(Routed::new(request), Running::new(&admit, via.clone()), false).map(Ok::<_, Infallible>)
+            admit
+                .admit(Routed::new(request), Running::new(&admit, via.clone()), Renewed::NOTHING)
+                .map(Ok::<_, Infallible>)
         }));
         Admitted::later(service.call(routed.request).map(|Ok(response)| response))
     }
 
     /// Starts to serve a call inside of the request that has these receipts.
     fn inside(&self, request: Request<RawBody>, outer: Receipts) -> Admitted {
-        self.admit(Routed::new(request), Running::new(self, Via::Batch(outer)), false)
+        self.admit(
+            Routed::new(request),
+            Running::new(self, Via::Batch(outer)),
+            Renewed { directory: true, keys: false },
+        )
     }
 
-    /// `has_new_keys` says that the keys of the caller's issuer were just read again.
-    fn admit(&self, routed: Routed, mut running: Running, has_new_keys: bool) -> Admitted {
+    fn admit(&self, routed: Routed, mut running: Running, renewed: Renewed) -> Admitted {
         let (request, endpoint) = (&routed.request, routed.endpoint);
         if !gateway::skips_cross_origin(&routed)
             && let Err(failure) = cross_origin::check(request, &self.config)
@@ -117,6 +135,10 @@ impl Admit {
         {
             return Admitted::refused(failure, running);
         }
+        let needs_rights = || is_counted || access::token(request.headers()).is_some();
+        if !renewed.directory && self.app.backend.is_directory_behind() && needs_rights() {
+            return self.admit_after_renewal(routed, running, None);
+        }
         let access = self.app.backend.directory().state;
         let is_public = endpoint.is_some_and(|endpoint| endpoint.signature.callers == Callers::Public);
         let identified = match is_public && routed.in_space.is_none() || access::is_public_page(request.uri().path()) {
@@ -125,8 +147,8 @@ impl Admit {
         };
         let principal = match identified {
             Ok(principal) => principal,
-            Err(Unidentified { keys_url: Some(url), .. }) if !has_new_keys => {
-                return self.admit_with_new_keys(routed, running, url);
+            Err(Unidentified { keys_url: Some(url), .. }) if !renewed.keys => {
+                return self.admit_after_renewal(routed, running, Some(url));
             }
             Err(Unidentified { failure, .. }) => {
                 audit_refusal(&self.app, request, &failure);
@@ -223,19 +245,26 @@ impl Admit {
         if is_long { admitted.on_long_calls(&self.app) } else { admitted }
     }
 
-    /// Reads the keys at this URL before it decides. Meanwhile, the request counts as one of its address.
-    fn admit_with_new_keys(&self, routed: Routed, mut running: Running, url: Box<str>) -> Admitted {
+    /// Reads the keys of the caller's issuer at this URL again, or else catches up on identities, before it decides. Meanwhile, the request
+    /// counts as one of its address.
+    fn admit_after_renewal(&self, routed: Routed, mut running: Running, keys_url: Option<Box<str>>) -> Admitted {
         if let Err(failure) = running.reserve_slot() {
             return Admitted::refused(failure, running);
         }
         let admit = self.clone();
         Admitted::later(async move {
+            let renewal = async {
+                match &keys_url {
+                    Some(url) => admit.app.read_issuer_keys(url).await,
+                    None => admit.app.catch_up_on_rights().await,
+                }
+            };
             tokio::select! {
-                () = admit.app.read_issuer_keys(&url) => {}
+                () = renewal => {}
                 () = admit.app.stopping.cancelled() => {}
             }
             running.slot = None;
-            admit.admit(routed, running, true).await
+            admit.admit(routed, running, Renewed { directory: true, keys: keys_url.is_some() }).await
         })
     }
 }

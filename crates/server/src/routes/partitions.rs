@@ -96,7 +96,7 @@ async fn describe(app: &InSpace, consistency: Consistency) -> Result<Partitions,
 }
 
 pub(crate) async fn get_partitions(app: Allowed<Nothing>, Parameters(params): Parameters<ReadParams>) -> HandlerResult {
-    app.check_stale(params.consistency)?;
+    app.check_reader(params.consistency).await?;
     Ok(reply::json(&describe(&app, params.consistency).await?))
 }
 

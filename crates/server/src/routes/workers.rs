@@ -137,7 +137,7 @@ pub(crate) async fn list_workers(
     if app.is_restricted() {
         return Err(visibility::whole_space());
     }
-    app.check_stale(params.consistency)?;
+    app.check_reader(params.consistency).await?;
     let view = App::read(&app, app.number(), GetWorkers, params.consistency).await?;
     let unserved = unserved::find(&app, app.number(), &view, params.consistency).await?;
     let mut workers: Vec<_> = view.workers.into_iter().map(to::worker).collect();

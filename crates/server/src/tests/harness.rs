@@ -216,7 +216,7 @@ impl Harness {
     /// Waits until no values move.
     pub(super) async fn scaled(&self) {
         let done = async {
-            while !self.get("/v1/partitions").await.ok(200)["scaling"].is_null() {
+            while !self.call(Method::GET, "/v1/partitions", &Value::Null).await.ok(200)["scaling"].is_null() {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };

@@ -9,9 +9,9 @@ use willow_model::{
 
 use super::{
     channel_order::ChannelOrder,
-    overtaking::COMPARISON_ROWS,
     picker::{Pick, Picker},
     pool_search::first_in_order,
+    sides::COMPARISON_ROWS,
     waiting_claims::claim_of,
 };
 use crate::{

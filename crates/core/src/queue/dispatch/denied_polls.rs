@@ -7,11 +7,11 @@ use willow_model::Id;
 use super::{
     blocked_lists::{awaited_by, first_wanted},
     channel_order::ChannelOrder,
-    overtaking::{COMPARISON_ROWS, move_if_blocked_beside},
+    overtaking::move_if_blocked_beside,
     picker::{DeniedChannel, Picker, wants},
     polls::{has_waiting_worker, is_ignored},
     regular_polls::{note_poll, polls_for},
-    sides::{COMPARED_MAX, first_ranked, rank_of},
+    sides::{COMPARED_MAX, COMPARISON_ROWS, first_ranked, rank_of},
     waiting_claims::{LIMIT_CHANGES_MIN, claim_of, join_wait_queue, note_lost_turn},
 };
 use crate::{

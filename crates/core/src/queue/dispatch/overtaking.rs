@@ -23,7 +23,7 @@ use super::{
     picker::{Picker, wants},
     polls::{has_waiting_worker, is_polled, passed_under, show_to_polls},
     returning_workers::reserve_for_absent,
-    sides::{Candidate, Seat, Side, find_taker, first_available, is_available},
+    sides::{COMPARISON_ROWS, Candidate, Seat, Side, find_taker, first_available, is_available},
     waiting_claims::{claim_of, join_wait_queue, join_wait_queue_at, note_denial, note_lost_turn, note_lost_window},
 };
 use crate::{
@@ -40,8 +40,6 @@ use crate::{
     table::Slot,
 };
 
-/// The rows for one comparison, however few the entry has left. Otherwise, a busy space would have no turns.
-pub(super) const COMPARISON_ROWS: usize = 1000;
 /// The most claims of a bucket that are looked at.
 const LOOKED_AT: usize = 16;
 

@@ -27,6 +27,8 @@ use crate::{
 /// The most groups of consumers that are compared with a channel, the most channels that are compared with a request, and the most
 /// channels in a row that nobody wants.
 pub(super) const COMPARED_MAX: usize = 256;
+/// The rows for one comparison, however few the entry has left. Otherwise, a busy space would have no turns.
+pub(super) const COMPARISON_ROWS: usize = 1000;
 /// For a list of so many channels, it is cheaper to ask who wants each than to search for each group.
 const SHORT_LIST: usize = 16;
 

@@ -6,7 +6,7 @@ use willow_core::{Refusal, SpaceNumber};
 use super::*;
 use crate::Proposed;
 use crate::testing::commands::{take_lock, wait_for};
-use crate::testing::{Cluster, sleep_ms};
+use crate::testing::{Cluster, catches, sleep_ms};
 
 fn create(name: &str) -> Command {
     let token = Some(NewToken { hash: TokenHash::of(name), ends_in_ms: None });
@@ -70,5 +70,29 @@ fn all_nodes_know_when_a_token_was_used() {
             assert_eq!(used.collect::<Vec<_>>(), [("guest", false), ("root", true)], "node {id}");
         }
         assert!(Arc::ptr_eq(&directory, &cluster.node(3).directory()), "nobody has made another directory since");
+    });
+}
+
+#[test]
+fn failure_203_a_restarted_node_does_not_trust_the_rights_that_it_has_stored() {
+    catches(&[Bug::ContactConfirmsRights], || async {
+        let mut cluster = Cluster::of(3).await;
+        cluster.node(1).change_access(create("root"), None, None).await.unwrap();
+        let guest = cluster.node(1).change_access(create("guest"), None, None).await.unwrap().identity.unwrap();
+        sleep_ms(1_000).await;
+        cluster.crash(2);
+        let (name, by, revoke_tokens) = ("guest".into(), "".into(), true);
+        let update = UpdateIdentity { name, grants: None, other_proofs: None, revoke_tokens, quotas: None, by };
+        cluster.node(1).change_access(Command::Update(update), None, None).await.unwrap();
+        cluster.start(2).await;
+        let node = cluster.node(3);
+        let mut is_honest = node.is_directory_behind();
+        for _ in 0..2_000 {
+            is_honest &= !node.has_new_directory() || node.directory().by_token("guest", 0).is_none();
+            sleep_ms(1).await;
+        }
+        assert!(node.is_fenced(guest.right).await.unwrap());
+        node.refresh_directory().await.unwrap();
+        is_honest && node.has_new_directory()
     });
 }

@@ -80,6 +80,12 @@ struct Search<'a> {
 
 impl Router {
     pub(super) async fn dequeue(&self, map: &PartitionMap, call: &Call, dequeue: &Dequeue) -> Executed {
+        let repeats = Repeats { router: self, map, call, dequeue, began_ms: self.now_ms() };
+        if repeats.may_have_had_other_grants()
+            && let Some(taken) = Box::pin(repeats.repeat_anywhere()).await?
+        {
+            return Ok(taken);
+        }
         if let Some(&[hash]) = ValueHash::allowed_by(&map.key, &dequeue.query.filter).as_deref() {
             return self.dequeue_value(map, call, dequeue, hash).await;
         }
@@ -87,7 +93,6 @@ impl Router {
         let anchor = call.part(Part::FirstChoice).request.map(|id| id.anchor()).unwrap_or_default();
         let first = first_choice(map, &partitions, anchor, self.random_below(partitions.len() as u64) as usize);
         partitions.swap(0, first);
-        let repeats = Repeats { router: self, map, call, dequeue, began_ms: self.now_ms() };
         let mut search = Search { router: self, map, call, dequeue, repeats, partitions, skipped: None };
         if self.has(Feature::BestItemFirst) && self.state.returning_workers.is_due(dequeue, self.now_ms()) {
             Box::pin(search.prefer_reservation()).await?;

@@ -18,8 +18,8 @@ use willow_model::{
 };
 
 use super::{
-    outages::PROBE_MS,
-    router::{Call, Executed, Part, Result, Router, all, is_paused, matching, owner, unexpected, whole},
+    outages::{PROBE_MS, Patience},
+    router::{Call, Executed, Part, Result, Router, all, is_paused, is_stale, matching, owner, unexpected, whole},
 };
 use crate::{ProposeError, write::receipt::Receipt};
 
@@ -71,13 +71,37 @@ impl Repeats<'_> {
         self.call.part(Part::FirstChoice).request.filter(|id| chooses && !id.is_unnamed())
     }
 
-    async fn find_answers(&self) -> Result<Vec<(MappedPartition, FoundWork)>> {
-        let find = FindWork {
+    fn find_all(&self) -> FindWork {
+        FindWork {
             queue: id_of(&self.dequeue.queue),
             requests: self.requests().map(|(id, _)| id).collect(),
             poll: None,
-        };
-        self.router.find_answers(&matching(self.map, &self.dequeue.query.filter), &find).await
+        }
+    }
+
+    /// Grants narrow the query, and so decide where an attempt is recorded. Whether an earlier one may have had others.
+    pub(super) fn may_have_had_other_grants(&self) -> bool {
+        let until_ms = self.call.grants_changed_ms.saturating_add(limits::REQUEST_ID_RETENTION_MS);
+        self.call.grants_changed_ms > 0
+            && self.call.request.is_some_and(|id| !id.is_unnamed())
+            && self.router.node.directory_now_ms() < until_ms
+            && !bugs::is_on(Bug::RetryFollowsNewGrants)
+    }
+
+    /// Like [`Self::repeat`], in whichever partition. It is refused if the query has changed. It does not wait for a partition that is down.
+    pub(super) async fn repeat_anywhere(&self) -> Result<Option<Taken>> {
+        let mut partitions = all(self.map);
+        partitions.retain(|it| !self.router.is_down(it.space));
+        let answers = self.router.read_available(&partitions, &self.find_all(), Patience::Brief).await;
+        let mut with_items = Vec::new();
+        for (partition, answer) in partitions.into_iter().zip(answers) {
+            match answer {
+                Ok(found) => with_items.extend((!found.first_items.is_empty()).then_some(partition)),
+                Err(error) if is_stale(&error) => return Err(error),
+                Err(_) => {}
+            }
+        }
+        if with_items.is_empty() { Ok(None) } else { self.repeat_in(&with_items).await }
     }
 
     async fn gather(&self, found: Vec<(MappedPartition, FoundWork)>, item: Option<Id>) -> Result<Option<Taken>> {
@@ -88,7 +112,11 @@ impl Repeats<'_> {
 
     /// `None` if no earlier attempt has taken items.
     pub(super) async fn repeat(&self) -> Result<Option<Taken>> {
-        let found = self.find_answers().await?;
+        self.repeat_in(&matching(self.map, &self.dequeue.query.filter)).await
+    }
+
+    async fn repeat_in(&self, partitions: &[MappedPartition]) -> Result<Option<Taken>> {
+        let found = self.router.find_answers(partitions, &self.find_all()).await?;
         let items = found.iter().flat_map(|(_, work)| &work.first_items).filter(|_| self.anchor().is_some());
         let mut items: BTreeSet<Id> = items.copied().collect();
         // The node of an earlier attempt has failed before it gave its surplus back. Its worker may have either answer.

@@ -32,8 +32,8 @@ use crate::{
     shards::{ShardReply, gather},
     write::{
         caller::Caller,
-        pending_outcome::{Proposed, WaitState},
-        receipt::Receipt,
+        pending_outcome::Proposed,
+        receipt::{Receipt, WaitState},
     },
 };
 
@@ -86,6 +86,8 @@ pub(super) struct Call {
     pub(super) request: Option<RequestId>,
     caller: Caller,
     identity: Option<(Right, Option<Box<str>>, HiddenTargets)>,
+    /// See [`OnBehalf::grants_changed_ms`].
+    pub(super) grants_changed_ms: u64,
     pub(super) wait: Arc<WaitState>,
 }
 
@@ -110,11 +112,10 @@ pub(super) enum Part {
 impl Call {
     /// Separates the identity from a command.
     pub(super) fn of(command: Command, request: Option<RequestId>, caller: Caller) -> (Self, Command) {
-        let (identity, command) = match command {
-            Command::OnBehalf(it) => (Some((it.right, it.name, it.hidden)), it.command),
-            command => (None, command),
-        };
-        (Self { request, caller, identity, ..Self::default() }, command)
+        let call = Self { request, caller, ..Self::default() };
+        let Command::OnBehalf(sent) = command else { return (call, command) };
+        let OnBehalf { right, name, command, hidden, grants_changed_ms } = *sent;
+        (Self { identity: Some((right, name, hidden)), grants_changed_ms, ..call }, command)
     }
 
     /// Fails if the caller retries by itself. It may have been refused since, so another attempt could take something for nobody.
@@ -307,7 +308,8 @@ impl Router {
             return Box::pin(std::future::ready(Err(PartitionError::Paused.into())));
         }
         if let Some((right, name, hidden)) = call.identity.clone() {
-            command = Command::OnBehalf(Box::new(OnBehalf { right, name, command, hidden }));
+            let grants_changed_ms = call.grants_changed_ms;
+            command = Command::OnBehalf(Box::new(OnBehalf { right, name, command, hidden, grants_changed_ms }));
         }
         let proposing = match route {
             Some(route) => self.node.propose_at(space, command.routed(route), call.request, call.caller),
