@@ -263,7 +263,8 @@ impl App {
     ) -> Result<(), Failure> {
         // What a node says about itself is never sent on, and an operator may need it to repair the node.
         let is_about_this_node = matches!(permission, Some(Permission::ClusterRead | Permission::MetricsRead));
-        if let Some(outage) = self.backend.outage() {
+        let is_new = || self.backend.lacks_directory().then_some(Unavailable::NoLeader);
+        if let Some(outage) = self.backend.outage().or_else(is_new) {
             return if is_about_this_node { Ok(()) } else { Err(refusal::unavailable(&outage).into()) };
         }
         if !matches!(principal, Principal::Identity(_)) || self.backend.has_new_directory() {

@@ -47,6 +47,11 @@ pub(crate) trait Backend: std::fmt::Debug + Send + Sync + 'static {
         self.node().is_directory_behind()
     }
 
+    /// See [`Node::lacks_directory`].
+    fn lacks_directory(&self) -> bool {
+        self.node().lacks_directory()
+    }
+
     /// See [`Node::is_fenced`].
     fn is_fenced(&self, right: willow_core::access::Right) -> BoxFuture<'_, Result<bool, ReadError>> {
         self.node().is_fenced(right)

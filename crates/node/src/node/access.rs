@@ -75,6 +75,12 @@ impl Node {
             && !bugs::is_on(Bug::ContactConfirmsRights)
     }
 
+    /// Whether this node has not even caught up to its own entry into the cluster. It cannot know whether access control is on.
+    #[must_use]
+    pub fn lacks_directory(&self) -> bool {
+        self.is_directory_behind() && self.inner.records().iter().all(|record| record.node != self.inner.id.0)
+    }
+
     /// Whether an identity has lost these rights, by the fences of the first group with data. This needs no leader of the catalogue.
     ///
     /// # Errors
