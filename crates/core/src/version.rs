@@ -306,6 +306,8 @@ features! {
     RoutedHandlers = 23,
     /// Capacity goes to the item whose turn it is under each bucket, whatever its weight, and whichever waiting consumer wants it.
     BestItemFirst = 23,
+    /// An identity that only gets other permissions keeps its waits.
+    AddedGrants = 23,
 }
 
 /// This build is too old for the log.

@@ -197,6 +197,17 @@ impl Grant {
         let is_covered = |permission: &Permission| grants.iter().any(|grant| grant.covers(*permission, other));
         other.permissions.iter().find(|permission| !is_covered(permission))
     }
+
+    /// Whether `new` has all `old` grants, and adds only permissions that these lack in its spaces. Then every call that has begun would
+    /// be restricted in the same way again.
+    pub(super) fn only_adds_permissions(old: &[Self], new: &[Self]) -> bool {
+        let overlaps = |added: &Self, old: &Self| {
+            let (one, other) = (added.permissions, old.permissions);
+            (added.space.is_none() || old.space.is_none() || added.space == old.space)
+                && (one.iter().any(|it| other.contains(it)) || other.iter().any(|it| one.contains(it)))
+        };
+        new.strip_prefix(old).is_some_and(|added| added.iter().all(|added| !old.iter().any(|old| overlaps(added, old))))
+    }
 }
 
 /// The tests of a condition.

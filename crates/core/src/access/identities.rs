@@ -320,7 +320,11 @@ impl AccessControl {
         let mut proofs = self.identity(&name).into_iter().flat_map(|identity| &identity.proofs);
         let loses_members = proofs.any(|proof| matches!(proof, Proof::Claims { .. }) && is_gone(proof));
         let identity = self.change(name, |identity| {
-            let loses_rights = grants.is_some() || other_proofs.is_some() || revoke_tokens;
+            let is_harmless = |new: &[Grant]| {
+                version.has(Feature::AddedGrants) && Grant::only_adds_permissions(&identity.grants, new)
+            };
+            let loses_rights =
+                grants.as_deref().is_some_and(|new| !is_harmless(new)) || other_proofs.is_some() || revoke_tokens;
             let (tokens, others): (Vec<_>, Vec<_>) =
                 identity.proofs.drain(..).partition(|proof| matches!(proof, Proof::Token(_)));
             identity.proofs = if revoke_tokens { Vec::new() } else { tokens };

@@ -61,6 +61,32 @@ fn there_is_always_an_administrator() {
 }
 
 #[test]
+fn failure_204_a_grant_for_something_else_ends_no_waits() {
+    let grant = |permission: Permission, space: Option<&str>| Grant {
+        space: space.map(Into::into),
+        ..Grant::of([permission].into_iter().collect())
+    };
+    let own = grant(Permission::LimitsUse, Some("shop"));
+    let changes = [
+        (vec![own.clone()], false),
+        (vec![own.clone(), grant(Permission::LimitsUse, Some("other"))], false),
+        (vec![own.clone(), grant(Permission::ItemsAdd, None)], false),
+        (vec![own.clone(), grant(Permission::LimitsUse, None)], true),
+        (vec![own.clone(), grant(Permission::LimitsCheck, Some("shop"))], true),
+        (vec![grant(Permission::ItemsAdd, None)], true),
+    ];
+    for (grants, ends_waits) in changes {
+        let mut access = with_two();
+        let epochs = [vec![own.clone()], grants.clone()].map(|grants| {
+            let update = UpdateIdentity { grants: Some(grants), ..update("ci") };
+            access.apply(Command::Update(update), 0, LogVersion::NEWEST).unwrap();
+            access.identity("ci").unwrap().right.epoch
+        });
+        assert_eq!(epochs[1] > epochs[0], ends_waits, "{grants:?}");
+    }
+}
+
+#[test]
 fn the_epoch_rises_with_lost_rights_and_numbers_do_not_return() {
     let mut access = with_two();
     let right = |access: &AccessControl, name: &str| access.identity(name).unwrap().right;
