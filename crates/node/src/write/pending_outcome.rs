@@ -74,7 +74,7 @@ impl PendingOutcome {
     }
 
     /// Waits for the outcome as a part of a larger command, whose state it shares.
-    pub(crate) async fn as_part_of(self, whole: &WaitState) -> Result<(Outcome, Receipt), ProposeError> {
+    pub(crate) async fn wait_as_part_of(self, whole: &WaitState) -> Result<(Outcome, Receipt), ProposeError> {
         let mut part = PartialWait { pending: self, whole };
         std::future::poll_fn(|cx| {
             part.copy_state();

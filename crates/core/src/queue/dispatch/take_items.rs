@@ -212,19 +212,30 @@ pub(in crate::queue) fn take_items(
         cursors.into_iter().for_each(|name| queues.cursors.advance(name, last, cx));
     }
     taken.scan = picker.scan.take().map(Box::new);
-    if asker == Asker::Newcomer && taken.items.is_empty() && cx.has(Feature::BestItemFirst) {
-        note_waiting_claims(queues, &mut picker, cx);
-    }
-    let is_denied =
-        taken.items.is_empty() && dequeue.wait_ms == 0 || picker.denied.iter().any(|it| it.passed_by.is_some());
-    reserve_for_poll(queues, taken.items.len(), &mut picker, limiter, cx);
-    if asker == Asker::Newcomer && cx.has(Feature::BestItemFirst) && !queues.blocked_sets.is_empty() {
-        mark_asked(queues, is_denied, &mut picker, limiter, cx);
-    }
+    count_as_poll(queues, (asker, taken.items.len()), &mut picker, limiter, cx);
     if has_claimed && limiter.has_shares() && taken.items.len() == dequeue.items_at_once() {
         withdraw_polled_owners(queues, queue, dequeue, limiter, cx);
     }
     taken
+}
+
+/// A request has got so many items. It may reserve capacity for those that limits have denied to it.
+fn count_as_poll(
+    queues: &mut Queues,
+    (asker, taken): (Asker, usize),
+    picker: &mut Picker<'_>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let has_just_come = asker == Asker::Newcomer && cx.has(Feature::BestItemFirst);
+    if has_just_come && taken == 0 {
+        note_waiting_claims(queues, picker, cx);
+    }
+    let is_denied = taken == 0 && picker.dequeue.wait_ms == 0 || picker.denied.iter().any(|it| it.passed_by.is_some());
+    reserve_for_poll(queues, taken, picker, limiter, cx);
+    if has_just_come && !queues.blocked_sets.is_empty() {
+        mark_asked(queues, is_denied, picker, limiter, cx);
+    }
 }
 
 /// An item has started. The rest of its channel keeps a claim that it has not used, and stays in the list of a bucket.

@@ -318,7 +318,7 @@ impl Router {
         Box::pin(async move {
             let executed = match proposing.await {
                 Ok(Proposed::Done(outcome, receipt)) => Ok((outcome, receipt)),
-                Ok(Proposed::Waiting(pending)) => pending.as_part_of(&call.wait).await,
+                Ok(Proposed::Waiting(pending)) => pending.wait_as_part_of(&call.wait).await,
                 Err(error) => Err(error),
             };
             // The home also refuses definitions in this way, while others are paused.
