@@ -57,6 +57,7 @@ fn measure(name: &str, grants: impl Fn() -> Vec<Grant>) {
         quotas: Quotas::default(),
         changed: Change::default(),
         person: None,
+        grants_changed_ms: 0,
     });
     let directory = Directory::with(identities, []);
     let (in_turn, often) = (time(&directory, &names), time(&directory, &names[..1]));

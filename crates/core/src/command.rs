@@ -15,7 +15,7 @@ use willow_model::{Id, KeyValues};
 use crate::{
     Feature, LogVersion, SpaceNumber, access, apps, catalogue,
     command::{
-        request::{CallId, Request, RequestId},
+        request::{CallId, Fingerprint, Request, RequestId},
         targets::HiddenTargets,
     },
     cursor,
@@ -133,6 +133,9 @@ pub struct OnBehalf {
     /// See [`access::Identity::grants_changed_ms`]. This is not in the log either.
     #[serde(skip)]
     pub grants_changed_ms: u64,
+    /// See [`Request::as_sent`], which takes it into the log.
+    #[serde(skip)]
+    pub as_sent: Option<Fingerprint>,
 }
 
 impl Command {
@@ -145,19 +148,21 @@ impl Command {
             command: self,
             hidden: HiddenTargets::default(),
             grants_changed_ms: 0,
+            as_sent: None,
         }))
     }
 
     /// The same command for an identity, whose name comes into the journal.
     #[must_use]
-    pub fn sent_by(self, identity: &access::Identity, hidden: HiddenTargets) -> Self {
+    pub fn sent_by(self, identity: &access::Identity, hidden: HiddenTargets, as_sent: Option<Fingerprint>) -> Self {
         let name = self.is_for_journal().then(|| identity.name.clone());
         Self::OnBehalf(Box::new(OnBehalf {
             right: identity.right,
             name,
             command: self,
             hidden,
-            grants_changed_ms: identity.grants_changed_ms(),
+            grants_changed_ms: identity.grants_changed_ms,
+            as_sent,
         }))
     }
 
@@ -178,6 +183,11 @@ impl Command {
     #[must_use]
     pub fn identity(&self) -> Option<access::IdentityNumber> {
         if let Self::OnBehalf(on_behalf) = self.unrouted() { Some(on_behalf.right.identity) } else { None }
+    }
+
+    /// See [`OnBehalf::as_sent`].
+    pub(crate) fn fingerprint_as_sent(&self) -> Option<Fingerprint> {
+        if let Self::OnBehalf(on_behalf) = self.unrouted() { on_behalf.as_sent } else { None }
     }
 
     /// What the operation has declared. This does not look into [`OnBehalf`] and [`partition::Routed`].

@@ -128,7 +128,7 @@ impl Dedup {
         if record.answer == Answer::Cancelled {
             return RequestStatus::Cancelled;
         }
-        if record.command != request.command {
+        if !request.repeats(record.command) {
             return RequestStatus::IdReused;
         }
         record.add_call(request.call, version);
@@ -141,7 +141,8 @@ impl Dedup {
 
     /// Records the answer to a request that changed something.
     pub(crate) fn record(&mut self, request: &Request, outcome: &Outcome, now_ms: u64, version: LogVersion) {
-        let Request { id, command, call } = *request;
+        let Request { id, command, call, as_sent } = *request;
+        let command = as_sent.unwrap_or(command);
         let (answer, expires_ms) = match outcome {
             Outcome::Waiting(waiter) => (Answer::Waiting(*waiter), 0),
             outcome => (Answer::Known(RecordedAnswer::of(outcome).encode(version)), expires_ms(id, now_ms)),
@@ -427,7 +428,7 @@ impl Dedup {
     /// rights that narrow it have changed. Only its anchor has a record of it.
     pub(crate) fn is_retry(&self, request: &Request, version: LogVersion) -> bool {
         self.records.by_key(&request.id).is_some_and(|it| {
-            it.command == request.command && matches!(it.answer, Answer::Known(_))
+            request.repeats(it.command) && matches!(it.answer, Answer::Known(_))
                 || version.has(Feature::BestItemFirst) && it.got_nothing()
         })
     }
@@ -453,7 +454,8 @@ impl Dedup {
     /// Without a choice, this only notes that there are several attempts. It is recorded like an answer, so it expires like one, and
     /// moves with the hash of the anchor.
     pub(crate) fn set_choice(&mut self, id: RequestId, choice: Option<Choice>, now_ms: u64, version: LogVersion) {
-        let request = Request { id: id.of_choice(), command: Fingerprint::default(), call: CallId::first(0) };
+        let request =
+            Request { id: id.of_choice(), command: Fingerprint::default(), call: CallId::first(0), as_sent: None };
         let outcome = Outcome::Partition(choice.map_or(PartitionOutcome::Repeated, PartitionOutcome::Chosen));
         self.records.slot(&request.id).and_then(|old| self.remove(old));
         self.record(&request, &outcome, now_ms, version);

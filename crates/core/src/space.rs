@@ -347,7 +347,7 @@ impl Space {
             None => self.dispatch(command),
             Some(request) => match self.dedup.status(&request, self.cx.version) {
                 RequestStatus::New => self.do_once(&request, command),
-                RequestStatus::Waiting(waiter) => self.comes_back(waiter),
+                RequestStatus::Waiting(waiter) => self.comes_back(waiter, command),
                 RequestStatus::Answered(recorded) => self.repeat(&command, recorded),
                 RequestStatus::Cancelled => Err(Refusal::WaitCancelled),
                 RequestStatus::IdReused => Err(Refusal::RequestIdReused),

@@ -306,7 +306,7 @@ features! {
     RoutedHandlers = 23,
     /// Capacity goes to the item whose turn it is under each bucket, whatever its weight, and whichever waiting consumer wants it.
     BestItemFirst = 23,
-    /// An identity that only gets other permissions keeps its waits.
+    /// An identity that loses no rights keeps its waits, and a retry is recognized whatever the grants of its caller are by then.
     AddedGrants = 23,
 }
 

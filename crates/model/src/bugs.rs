@@ -324,6 +324,10 @@ pub enum Bug {
     RetryFollowsNewGrants,
     /// Node: the first message of the leader makes a node trust what it knows of identities.
     ContactConfirmsRights,
+    /// A retry counts as another request if other grants have narrowed it.
+    RetryNarrowedAnew,
+    /// A restarted node goes by its stored identities if it has not caught up within a second.
+    StoredRightsAfterTimeout,
 }
 
 impl Bug {

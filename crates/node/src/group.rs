@@ -82,8 +82,8 @@ pub(crate) struct Group {
     catch_up_target: Mutex<repair::CatchUpTarget>,
     /// The time of the last contact to a leader, in monotonic ms.
     last_leader_contact_ms: AtomicU64,
-    /// See [`Group::absences`].
-    absences: AtomicU64,
+    /// See [`Group::contacts`].
+    contacts: AtomicU64,
     is_stopping: AtomicBool,
     /// This node has just got the group, and may have read a newer state from another one before.
     pub(crate) may_be_behind: AtomicBool,
@@ -231,7 +231,7 @@ impl Group {
             health,
             log,
             last_leader_contact_ms: AtomicU64::new(clock.monotonic_ms()),
-            absences: AtomicU64::new(1),
+            contacts: AtomicU64::new(1),
             clock,
             entropy: Arc::clone(&config.entropy),
             tasks,
@@ -358,14 +358,14 @@ impl Group {
     pub(crate) fn note_leader_contact(&self) {
         let now_ms = self.clock.monotonic_ms();
         if now_ms.saturating_sub(self.last_leader_contact_ms.load(Ordering::Relaxed)) > self.recent_ms() {
-            self.absences.fetch_add(1, Ordering::SeqCst);
+            self.contacts.fetch_add(1, Ordering::SeqCst);
         }
         self.last_leader_contact_ms.store(now_ms, Ordering::SeqCst);
     }
 
-    /// How often this node has started, or has heard of a leader again. Each time, it may have to catch up.
-    pub(crate) fn absences(&self) -> u64 {
-        self.absences.load(Ordering::SeqCst)
+    /// Counts the periods of contact with a leader, from 1 at the start. Before each, this node may have missed entries.
+    pub(crate) fn contacts(&self) -> u64 {
+        self.contacts.load(Ordering::SeqCst)
     }
 
     fn recent_ms(&self) -> u64 {

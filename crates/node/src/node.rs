@@ -129,8 +129,10 @@ struct Inner {
     space_groups: RwLock<BTreeMap<SpaceNumber, GroupId>>,
     /// Who may do what. From the catalogue.
     directory: RwLock<Arc<Directory>>,
-    /// The [absences](Group::absences) from the catalogue after which the directory has caught up.
-    directory_absences: std::sync::atomic::AtomicU64,
+    /// Notifies all its waiters when the directory is replaced.
+    directory_changed: Notify,
+    /// The last [contact](Group::contacts) with the catalogue in which the directory has caught up. 0 if it is still the stored one.
+    directory_contact: std::sync::atomic::AtomicU64,
     /// The new space of each queue that has moved, by its old space and its id. From the catalogue.
     moved_queues: RwLock<BTreeMap<(SpaceNumber, Id), SpaceNumber>>,
     /// Notified when a space has to move.

@@ -52,6 +52,21 @@ const CONCURRENT_FACET_COUNTS: usize = 4;
 /// Concurrent requests to login providers. Each needs a thread, and anonymous clients can cause them.
 const CONCURRENT_PROVIDER_CALLS: usize = 16;
 
+/// Where the response to a request comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// It is public, or [about this node](is_about_this_node).
+    ThisNode,
+    /// It needs no leader, like a stale read.
+    Replica,
+    Leader,
+}
+
+/// What a node says about itself is never sent on, and an operator may need it to repair the node.
+pub(crate) const fn is_about_this_node(permission: Permission) -> bool {
+    matches!(permission, Permission::ClusterRead | Permission::MetricsRead)
+}
+
 /// The server's state.
 #[derive(Debug)]
 pub(crate) struct App {
@@ -211,7 +226,7 @@ impl App {
         let mut command = disk::admit(&self.backend, space, command)?;
         // The log refuses the command if the identity has lost rights that this node still believes in.
         match &caller.principal {
-            Principal::Identity(one) => command = command.sent_by(one, caller.hidden.clone()),
+            Principal::Identity(one) => command = command.sent_by(one, caller.hidden.clone(), caller.as_sent),
             Principal::Anonymous | Principal::Unrestricted => caller.hidden.hide_in(&mut command),
         }
         let (overlap, request_id, from) = (caller.overlap, caller.request_id, caller.from);
@@ -261,10 +276,8 @@ impl App {
         principal: &Principal,
         permission: Option<Permission>,
     ) -> Result<(), Failure> {
-        // What a node says about itself is never sent on, and an operator may need it to repair the node.
-        let is_about_this_node = matches!(permission, Some(Permission::ClusterRead | Permission::MetricsRead));
-        let is_new = || self.backend.lacks_directory().then_some(Unavailable::NoLeader);
-        if let Some(outage) = self.backend.outage().or_else(is_new) {
+        let is_about_this_node = permission.is_some_and(is_about_this_node);
+        if let Some(outage) = self.backend.outage() {
             return if is_about_this_node { Ok(()) } else { Err(refusal::unavailable(&outage).into()) };
         }
         if !matches!(principal, Principal::Identity(_)) || self.backend.has_new_directory() {
@@ -283,10 +296,34 @@ impl App {
         if self.has_lost_rights(principal) { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
     }
 
+    /// Runs a read that waits. Like the wait of a command, it is aborted if its caller loses rights meanwhile.
+    pub(crate) async fn unless_revoked<T>(
+        &self,
+        principal: &Principal,
+        read: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let Principal::Identity(identity) = principal else { return read.await };
+        let revoked = async {
+            let mut known = Arc::clone(identity);
+            while let Some(new) = self.backend.node().changed_rights(&known).await.filter(|it| it.right == known.right)
+            {
+                known = new;
+            }
+        };
+        let confirmed = async {
+            let reply = read.await?;
+            self.check_reader(principal, Consistency::Linearizable).await.map(|()| reply)
+        };
+        tokio::select! {
+            biased;
+            () = revoked => Err(refusal::problem(Refusal::RightsChanged).into()),
+            reply = confirmed => reply,
+        }
+    }
+
     pub(crate) fn has_lost_rights(&self, principal: &Principal) -> bool {
         let Principal::Identity(known) = principal else { return false };
-        let directory = self.backend.directory();
-        !directory.identities().any(|identity| identity.right == known.right)
+        self.backend.directory().current(known).is_none_or(|identity| identity.right != known.right)
     }
 
     /// Reads a space, and returns the reply. A long read takes several steps. In between, others can change the machine,
@@ -317,9 +354,17 @@ impl App {
         self.needs_administrator.get() == Some(&true) && !self.backend.directory().is_on
     }
 
-    /// Waits a moment for the changes of identities that this node has missed.
-    pub(crate) async fn catch_up_on_rights(&self) {
-        let _unless_late = tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory()).await;
+    /// Waits for the changes of identities that this node has missed. Refuses the request if it cannot be served without them.
+    pub(crate) async fn catch_up_on_rights(&self, source: Source) -> Result<(), Failure> {
+        // A node that is out of service refuses all other requests later, and says why.
+        if source == Source::ThisNode || self.backend.outage().is_some() {
+            let _unless_late = tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory()).await;
+            return Ok(());
+        }
+        self.backend.catch_up_on_rights(source == Source::Replica).await.map_err(|_| {
+            let why = if let Health::ReadOnly(why) = self.backend.health() { why } else { Unavailable::NoLeader };
+            refusal::unavailable(&why).into()
+        })
     }
 
     /// Refuses a read if this node cannot know whether its caller still has its rights. A write needs no such check, because its group

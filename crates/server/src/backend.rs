@@ -47,9 +47,9 @@ pub(crate) trait Backend: std::fmt::Debug + Send + Sync + 'static {
         self.node().is_directory_behind()
     }
 
-    /// See [`Node::lacks_directory`].
-    fn lacks_directory(&self) -> bool {
-        self.node().lacks_directory()
+    /// See [`Node::catch_up_on_rights`].
+    fn catch_up_on_rights(&self, is_stale_read: bool) -> BoxFuture<'_, Result<(), ReadError>> {
+        self.node().catch_up_on_rights(is_stale_read)
     }
 
     /// See [`Node::is_fenced`].

@@ -46,7 +46,7 @@ impl Default for Forecasts {
 
 /// The clients that share an overview: its space, whether reads are stale, and the rights. `None` stands for all
 /// clients that may see everything.
-type Audience = (SpaceNumber, bool, Option<Right>);
+type Audience = (SpaceNumber, bool, Option<(Right, u64)>);
 
 /// The newest overviews.
 pub(crate) type Overviews = KeyedCache<Audience, CachedOverview, OVERVIEWS>;

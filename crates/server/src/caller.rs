@@ -44,6 +44,8 @@ pub(crate) struct Caller {
     pub(crate) principal: Principal,
     /// What it may not see of the resources that its command names.
     pub(crate) hidden: willow_core::command::targets::HiddenTargets,
+    /// The fingerprint of its command before its grants narrowed that.
+    pub(crate) as_sent: Option<willow_core::command::request::Fingerprint>,
     /// The state of access control when the identity was found.
     pub(crate) access: u64,
     /// The path of its endpoint, with the arguments in braces. Empty if it has no endpoint.

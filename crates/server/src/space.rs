@@ -9,6 +9,7 @@
 mod all_spaces;
 mod erased;
 mod isolated;
+mod restricted;
 pub(crate) mod shards;
 
 use std::{
@@ -24,7 +25,6 @@ use willow_core::{
     Command, Listing, Operation, Outcome, Read, ReadOperation, ReadReply, SpaceNumber,
     access::{Permission, Right, Scope},
     all_spaces::{Collection, PartOf},
-    command::targets::HiddenTargets,
     id_of,
     limiter::{CheckHold, GetCounter, GetRule, NamedBucket, Selector},
     locker::{CheckSession, GetLock},
@@ -44,7 +44,7 @@ use crate::{
     reply::Failure,
     visibility::{NOWHERE, Restrict, RestrictRead, Target, Visibility},
 };
-use erased::{ErasedOperation, ErasedRead, Paging};
+use erased::{ErasedRead, Paging};
 
 pub(crate) use all_spaces::AllSpaces;
 pub(crate) use isolated::WithIsolated;
@@ -198,14 +198,19 @@ impl InSpace {
         self.scope.is_nothing()
     }
 
-    /// The rights of the caller, if access control is on.
-    pub(crate) fn right(&self) -> Option<Right> {
-        self.principal.right()
+    /// See [`Principal::grants_version`].
+    pub(crate) fn grants_version(&self) -> Option<(Right, u64)> {
+        self.principal.grants_version()
     }
 
     /// See [`App::check_reader`].
     pub(crate) async fn check_reader(&self, consistency: Consistency) -> Result<(), Failure> {
         self.app.check_reader(&self.principal, consistency).await
+    }
+
+    /// See [`App::unless_revoked`].
+    pub(crate) async fn unless_revoked<T>(&self, read: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        self.app.unless_revoked(&self.principal, read).await
     }
 
     /// The number of the space.
@@ -267,7 +272,7 @@ impl InSpace {
     ///
     /// This is compiled for each operation, so it only converts types. The functions that it calls are not generic. They box
     /// their rare paths, because each request would otherwise copy their state around.
-    pub(crate) async fn propose<O: Operation + Restrict>(
+    pub(crate) async fn propose<O: Operation + Restrict + Clone>(
         &self,
         operation: O,
         caller: Caller,
@@ -277,27 +282,6 @@ impl InSpace {
             false => Either::Right(self.propose_restricted(Box::new(operation), caller)),
         };
         O::reply(proposing.await?).ok_or_else(|| Failure::unexpected(&std::any::type_name::<O>()))
-    }
-
-    /// Proposes for a caller who may see only some of the resources.
-    fn propose_restricted<'a>(
-        &'a self,
-        mut operation: Box<dyn ErasedOperation + 'a>,
-        caller: Caller,
-    ) -> BoxFuture<'a, Proposal> {
-        Box::pin(async move {
-            let caller = Caller { overlap: caller.overlap.at_most_in_turn(), ..caller };
-            caller.turn.wait().await;
-            operation.restrict(&self.visibility().await?)?;
-            let mut command = operation.into_command();
-            let hidden = self.hidden_among(command.targets()).await?;
-            let caller = Caller { hidden: HiddenTargets::new(&hidden), ..caller };
-            let failure = match self.propose_command(command, caller).await {
-                Ok(outcome) => return Ok(outcome),
-                Err(failure) => failure,
-            };
-            Err(self.without_hidden(failure, &hidden).await?)
-        })
     }
 
     fn propose_command(

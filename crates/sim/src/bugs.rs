@@ -175,6 +175,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::PositionKeepsTurn
         | Bug::OldestPollHidesOthers
         | Bug::RetryFollowsNewGrants
+        | Bug::RetryNarrowedAnew
+        | Bug::StoredRightsAfterTimeout
         | Bug::ContactConfirmsRights
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes

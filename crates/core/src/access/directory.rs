@@ -76,6 +76,15 @@ impl Directory {
         self.identities.iter()
     }
 
+    /// An identity as it is now. `None` if it was deleted.
+    #[must_use]
+    pub fn current(&self, known: &Identity) -> Option<&Arc<Identity>> {
+        let is_it = |one: &&Arc<Identity>| one.right.identity == known.right.identity;
+        let by_name = self.identities.binary_search_by(|one| one.name.cmp(&known.name)).ok();
+        // A login can rename a person.
+        by_name.map(|at| &self.identities[at]).filter(is_it).or_else(|| self.identities.iter().find(is_it))
+    }
+
     /// The identity with this token, unless the token has ended. `now_ms` is in ms since the Unix epoch.
     #[must_use]
     pub fn by_token(&self, token: &str, now_ms: u64) -> Option<&Arc<Identity>> {

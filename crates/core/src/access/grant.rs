@@ -1,12 +1,15 @@
 //! Grants: permissions for a space, for some queues, and for some key values. They only add. Nothing is allowed without one.
 
-use std::fmt::{self, Display, Formatter};
+use std::{
+    collections::BTreeSet,
+    fmt::{self, Display, Formatter},
+};
 
 use serde::{Deserialize, Serialize};
 use willow_model::{Value, is_reserved, limits, reserved};
 use willow_query::{Filter, Op};
 
-use super::{Permission, PermissionSet, Role};
+use super::{Permission, PermissionSet, Role, identity::GRANTS};
 use crate::space_list;
 
 /// Most keys that a grant may test.
@@ -17,6 +20,8 @@ const QUEUES: usize = 64;
 const NAME_BYTES: usize = 256;
 /// Most beginnings of reserved keys in a grant.
 const RESERVED_KEYS: usize = 16;
+/// Most sets of grants that [`Grant::is_split_among`] tells apart. This bounds its work. With more, a grant counts as lost.
+const GRANT_SETS: usize = 256;
 
 /// Allows something.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -198,15 +203,41 @@ impl Grant {
         other.permissions.iter().find(|permission| !is_covered(permission))
     }
 
-    /// Whether `new` has all `old` grants, and adds only permissions that these lack in its spaces. Then every call that has begun would
-    /// be restricted in the same way again.
-    pub(super) fn only_adds_permissions(old: &[Self], new: &[Self]) -> bool {
-        let overlaps = |added: &Self, old: &Self| {
-            let (one, other) = (added.permissions, old.permissions);
-            (added.space.is_none() || old.space.is_none() || added.space == old.space)
-                && (one.iter().any(|it| other.contains(it)) || other.iter().any(|it| one.contains(it)))
+    /// Whether these grants allow everything that it does, even if each has only some of its queues, values or reserved keys.
+    pub(super) fn is_covered_by_union(&self, grants: &[Self]) -> bool {
+        self.permissions.iter().all(|permission| {
+            grants.iter().any(|grant| grant.covers(permission, self)) || self.is_split_among(permission, grants)
+        })
+    }
+
+    /// Each combination of a queue, a reserved key and a value for each key needs a grant. Combinations with the same grants count as one.
+    fn is_split_among(&self, permission: Permission, grants: &[Self]) -> bool {
+        // A set of grants has a bit for each.
+        let those = |fits: &dyn Fn(&Self) -> bool| {
+            grants.iter().take(GRANTS).fold(0_u64, |bits, grant| bits << 1 | u64::from(fits(grant)))
         };
-        new.strip_prefix(old).is_some_and(|added| added.iter().all(|added| !old.iter().any(|old| overlaps(added, old))))
+        let by_names = |names: fn(&Self) -> &[Box<str>], has: fn(&Self, &str) -> bool| match names(self) {
+            [] => BTreeSet::from([those(&|grant| names(grant).is_empty())]),
+            own => own.iter().map(|name| those(&|grant| names(grant).is_empty() || has(grant, name))).collect(),
+        };
+        let own = tests(&self.condition);
+        let mut choices = vec![by_names(|it| &it.queues, |it, name| it.queues.iter().any(|queue| **queue == *name))];
+        if permission == Permission::ReservedKeysSet {
+            choices.push(by_names(|it| &it.reserved_keys, Self::may_set));
+        }
+        let passes = |grant: &Self, test: &Filter| {
+            tests(&grant.condition).iter().all(|other| key(other) != key(test) || implies(test, other))
+        };
+        let by_values = |test| single_values(test).iter().map(|one| those(&|grant| passes(grant, one))).collect();
+        choices.extend(own.iter().map(by_values));
+        let mut sets = BTreeSet::from([those(&|grant| {
+            grant.is_about(permission, self.space.as_deref())
+                && tests(&grant.condition).iter().all(|test| own.iter().any(|own| key(own) == key(test)))
+        })]);
+        choices.iter().all(|choice| {
+            sets = sets.iter().flat_map(|set| choice.iter().map(move |other| set & other)).collect();
+            !sets.contains(&0) && sets.len() <= GRANT_SETS
+        })
     }
 }
 
@@ -215,6 +246,16 @@ fn tests(condition: &Filter) -> &[Filter] {
     match condition {
         Filter::And(tests) => tests,
         test => std::slice::from_ref(test),
+    }
+}
+
+/// A test for each value of an `in`. Any other test stays as it is.
+fn single_values(test: &Filter) -> Vec<Filter> {
+    match test {
+        Filter::Term { key, op: Op::In(values) } => {
+            values.iter().map(|value| Filter::Term { key: key.clone(), op: Op::Eq(value.clone()) }).collect()
+        }
+        test => vec![test.clone()],
     }
 }
 

@@ -248,7 +248,7 @@ impl AccessControl {
                 let slot = self.identities.slot(&name).ok_or_else(|| Error::NoSuchIdentity { name: name.clone() })?;
                 self.check_administrators(slot.doc(), None)?;
                 let deleted = self.identities.remove(slot).ok_or(Error::NoSuchIdentity { name })?;
-                self.update_members(&deleted.name, true);
+                self.update_members(&deleted.name, true, now_ms, version);
                 self.delete_aliases(&deleted, version);
                 deleted
             }
@@ -290,7 +290,16 @@ impl AccessControl {
         }
         let right = self.new_right()?;
         let changed = Change { by, at_ms: now_ms };
-        let identity = Identity { name, right, grants: grants.into(), proofs, quotas, changed, person: None };
+        let identity = Identity {
+            name,
+            right,
+            grants: grants.into(),
+            proofs,
+            quotas,
+            changed,
+            person: None,
+            grants_changed_ms: 0,
+        };
         check(&identity)?;
         if !self.is_on() && !identity.can_administrate() {
             return Err(Error::NoAdministrator);
@@ -320,23 +329,20 @@ impl AccessControl {
         let mut proofs = self.identity(&name).into_iter().flat_map(|identity| &identity.proofs);
         let loses_members = proofs.any(|proof| matches!(proof, Proof::Claims { .. }) && is_gone(proof));
         let identity = self.change(name, |identity| {
-            let is_harmless = |new: &[Grant]| {
-                version.has(Feature::AddedGrants) && Grant::only_adds_permissions(&identity.grants, new)
-            };
-            let loses_rights =
-                grants.as_deref().is_some_and(|new| !is_harmless(new)) || other_proofs.is_some() || revoke_tokens;
             let (tokens, others): (Vec<_>, Vec<_>) =
                 identity.proofs.drain(..).partition(|proof| matches!(proof, Proof::Token(_)));
+            // In older logs, every replacement counts as a loss.
+            let is_exact = version.has(Feature::AddedGrants);
+            let loses_proofs =
+                other_proofs.as_ref().is_some_and(|new| !is_exact || others.iter().any(|old| !new.contains(old)));
+            let loses_grants = grants.is_some_and(|new| identity.set_grants(new.into(), now_ms, version) || !is_exact);
             identity.proofs = if revoke_tokens { Vec::new() } else { tokens };
             identity.proofs.extend(other_proofs.unwrap_or(others));
-            if let Some(grants) = grants {
-                identity.grants = grants.into();
-            }
             identity.quotas = quotas.unwrap_or(identity.quotas);
-            identity.right.epoch += u32::from(loses_rights);
+            identity.right.epoch += u32::from(loses_grants || loses_proofs || revoke_tokens);
             identity.changed = Change { by, at_ms: now_ms };
         })?;
-        self.update_members(&identity.name, loses_members);
+        self.update_members(&identity.name, loses_members, now_ms, version);
         if revoke_tokens {
             self.revoke_aliases(&identity, version);
         }

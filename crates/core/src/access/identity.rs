@@ -8,7 +8,7 @@ use super::{
     grant::{Grant, NotAllowed},
     token::{Proof, Token},
 };
-use crate::table::Row;
+use crate::{Feature, LogVersion, table::Row};
 
 /// Most identities in a cluster.
 pub(super) const IDENTITIES: usize = 10_000;
@@ -85,6 +85,9 @@ pub struct Identity {
     /// Set if it is a person who has logged in. Their tokens are their logins, and their grants are those of their groups.
     #[serde(rename = "+7 person")]
     pub person: Option<Box<Person>>,
+    /// When its grants last changed, in ms since the Unix epoch, or 0. Each change makes it larger.
+    #[serde(rename = "+23 grants_changed_ms")]
+    pub grants_changed_ms: u64,
 }
 
 impl Row for Identity {
@@ -95,14 +98,16 @@ impl Row for Identity {
 }
 
 impl Identity {
-    /// A time after which its grants have not changed, in ms since the Unix epoch. Those of a person follow their groups without a note.
-    #[must_use]
-    pub fn grants_changed_ms(&self) -> u64 {
-        match (&self.person, self.right.epoch) {
-            (Some(_), _) => u64::MAX,
-            (None, 0) => 0,
-            (None, _) => self.changed.at_ms,
+    /// Replaces its grants. Returns whether the old ones allowed something that the new ones do not.
+    pub(super) fn set_grants(&mut self, grants: Arc<[Grant]>, now_ms: u64, version: LogVersion) -> bool {
+        let old = std::mem::replace(&mut self.grants, grants);
+        if !version.has(Feature::AddedGrants) {
+            return old.iter().any(|old| Grant::exceeds(old, &self.grants).is_some());
         }
+        if old != self.grants {
+            self.grants_changed_ms = now_ms.max(self.grants_changed_ms + 1);
+        }
+        !old.iter().all(|old| old.is_covered_by_union(&self.grants))
     }
 
     /// Its tokens.

@@ -89,13 +89,13 @@ impl Identity {
     }
 
     /// Gives a person other rights. Without any, their logins end.
-    fn take(&mut self, Rights { grants, quotas }: Rights) {
-        let loses = self.grants.iter().any(|old| Grant::exceeds(old, &grants).is_some());
-        self.right.epoch += u32::from(loses);
+    fn take(&mut self, Rights { grants, quotas }: Rights, now_ms: u64, version: LogVersion) {
         if grants.is_empty() {
             self.proofs.clear();
         }
-        (self.grants, self.quotas) = (grants, quotas);
+        let loses = self.set_grants(grants, now_ms, version);
+        self.right.epoch += u32::from(loses);
+        self.quotas = quotas;
     }
 }
 
@@ -141,7 +141,7 @@ impl AccessControl {
         identity.proofs.retain(|proof| matches!(proof, Proof::Token(old) if old.ends_ms > Some(now_ms)));
         identity.proofs.drain(..identity.proofs.len().saturating_sub(LOGINS - 1));
         identity.proofs.push(NewToken { hash: token, ends_in_ms: Some(lifetime_ms) }.made_at(now_ms));
-        identity.take(rights);
+        identity.take(rights, now_ms, version);
         identity.person = Some(Box::new(Person { provider, subject, groups }));
         identity.changed = Change { by: identity.name.clone(), at_ms: now_ms };
         self.forget(&identity.name);
@@ -242,6 +242,7 @@ impl AccessControl {
             quotas: Quotas::default(),
             changed: Change::default(),
             person: None,
+            grants_changed_ms: 0,
         })
     }
 
@@ -260,7 +261,7 @@ impl AccessControl {
     }
 
     /// Gives the members of a group what it has now. With `ends`, they are no longer members.
-    pub(super) fn update_members(&mut self, group: &str, ends: bool) {
+    pub(super) fn update_members(&mut self, group: &str, ends: bool, now_ms: u64, version: LogVersion) {
         let is_member = |one: &Identity| one.person.iter().flat_map(|one| &one.groups).any(|name| **name == *group);
         let slots = self.slots_where(is_member);
         // Many people are in the same groups.
@@ -271,7 +272,7 @@ impl AccessControl {
             // A person who would have too many grants is logged out. Their next login tells them why.
             let rights = known.entry(groups.clone()).or_insert_with(|| self.rights_of(&groups).unwrap_or_default());
             let Some(identity) = self.identities.get_mut(slot) else { continue };
-            identity.take(rights.clone());
+            identity.take(rights.clone(), now_ms, version);
             if let Some(person) = &mut identity.person {
                 person.groups = groups;
             }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
+use willow_model::bugs::{self, Bug};
 
 use crate::limiter;
 use crate::partition_map::ValueHash;
@@ -16,13 +17,29 @@ pub struct Request {
     pub command: Fingerprint,
     /// The call that brought the request.
     pub call: CallId,
+    /// The hash of the whole command before its caller's grants narrowed it, if that is another one. A retry has the same, even if the
+    /// grants have changed.
+    #[serde(rename = "+23 as_sent")]
+    pub as_sent: Option<Fingerprint>,
 }
 
 impl Request {
     /// Hashes the command. The machine does not do this itself, because a command may have 16 MiB.
     #[must_use]
     pub fn new(id: RequestId, command: &Command, call: CallId) -> Self {
-        Self { id, command: Fingerprint::of(command.itself()), call }
+        let own = Fingerprint::of(command.itself());
+        Self { id, command: own, call, as_sent: command.fingerprint_as_sent().filter(|as_sent| *as_sent != own) }
+    }
+
+    /// The same request for a log of this version.
+    #[must_use]
+    pub fn in_version(self, version: LogVersion) -> Self {
+        Self { as_sent: self.as_sent.filter(|_| version.has(Feature::AddedGrants)), ..self }
+    }
+
+    /// Whether it is a retry of the request that was recorded with this hash. An older log has recorded the narrowed command.
+    pub(crate) fn repeats(&self, recorded: Fingerprint) -> bool {
+        self.command == recorded || self.as_sent == Some(recorded)
     }
 
     /// A request to which the caller gave no id. So the caller cannot retry it, but its node can, and the node can
@@ -32,7 +49,7 @@ impl Request {
         let id = RequestId { client: UNNAMED, request: entropy.to_be_bytes() };
         let last = identity.map_or([0xFF; 4], |identity| identity.0.to_be_bytes());
         let client = [[0xFF; 4], last].concat().try_into().unwrap_or(UNNAMED);
-        Self { id: RequestId { client, ..id }, command: Fingerprint::default(), call }
+        Self { id: RequestId { client, ..id }, command: Fingerprint::default(), call, as_sent: None }
     }
 }
 
@@ -152,6 +169,14 @@ fn first<const BYTES: usize>(hasher: &blake3::Hasher) -> [u8; BYTES] {
 pub struct Fingerprint([u8; 16]);
 
 impl Fingerprint {
+    /// The value of [`Request::as_sent`] for a command that nothing has narrowed or split yet. `None` if no grant could change its
+    /// fingerprint, or if its caller cannot retry it.
+    #[must_use]
+    pub fn as_sent(command: &Command, request: Option<RequestId>) -> Option<Self> {
+        let is_needed = matches!(command, Command::Queue(_)) && request.is_some_and(|id| !id.is_unnamed());
+        (is_needed && !bugs::is_on(Bug::RetryNarrowedAnew)).then(|| Self::of(command))
+    }
+
     /// The fingerprint of this command.
     #[must_use]
     pub fn of(command: &Command) -> Self {

@@ -6,7 +6,7 @@ use willow_model::{Id, Key, KeyValues, Kind};
 use willow_query::{Facets, Filter};
 
 use super::{
-    ChannelView, Delivery, Error, Extend, Queues, SetSchedule, Settle, Settled, WantedSegment,
+    ChannelView, Delivery, Dequeue, Error, Extend, Queues, SetSchedule, Settle, Settled, WantedSegment,
     admin::{change_item, resume, set_schedule, supply_segment},
     commands::{await_result, dequeue},
     dispatch::{consumers, expired_turns, lapsed_claims, serve, turns::FairKey},
@@ -29,7 +29,7 @@ use super::{
     tables, transfer,
 };
 use crate::{
-    Context, Refusal, Reply, SpaceNumber, WaiterId,
+    Context, LogVersion, Refusal, Reply, SpaceNumber, WaiterId,
     answer::Lookup,
     context::changes::NewChanges,
     ids::{Selector, id_of},
@@ -258,6 +258,19 @@ impl Queues {
         dequeue::caller_is_back(self, waiter, limiter, cx)
     }
 
+    pub(crate) fn changed_wait(
+        &self,
+        waiter: WaiterId,
+        retry: Dequeue,
+        version: LogVersion,
+    ) -> Result<Option<Dequeue>, Error> {
+        dequeue::changed_wait(self, waiter, retry, version)
+    }
+
+    pub(crate) fn change_wait(&mut self, waiter: WaiterId, wanted: Dequeue) {
+        dequeue::change_wait(&mut self.consumers, waiter, wanted)
+    }
+
     pub(crate) fn wait_expired(&mut self, slot: Slot<Consumer>, cx: &mut Context) {
         dequeue::wait_expired(self, slot, cx)
     }
@@ -428,7 +441,7 @@ impl Queues {
     pub(crate) fn awaits_poll(
         &self,
         queue: Id,
-        poll: &super::Dequeue,
+        poll: &Dequeue,
         limiter: &Limiter,
         now_ms: u64,
     ) -> Option<crate::types::dequeue::AwaitedPoll> {

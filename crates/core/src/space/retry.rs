@@ -61,7 +61,15 @@ impl Space {
     }
 
     /// The request of a waiter was retried. If its caller was away, it gets its old position back.
-    pub(crate) fn comes_back(&mut self, waiter: WaiterId) -> Reply {
+    pub(crate) fn comes_back(&mut self, waiter: WaiterId, command: Command) -> Reply {
+        // Other grants narrow the same request in another way.
+        if let Command::Queue(queue::Command::Dequeue(dequeue)) = command
+            && self.cx.has(Feature::AddedGrants)
+            && let Some(wanted) = self.queues.changed_wait(waiter, dequeue, self.cx.version)?
+        {
+            self.leaves(waiter, self.cx.after(limits::CALLER_RETURNS_MS), true);
+            self.queues.change_wait(waiter, wanted);
+        }
         if self.cx.callers.comes_back(waiter, &mut self.cx.timers) {
             self.locker.caller_is_back(waiter, &mut self.cx);
             self.limiter.caller_is_back(waiter, &mut self.cx);

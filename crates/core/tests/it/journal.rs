@@ -104,8 +104,9 @@ fn settings_are_there_as_they_were_and_as_they_are() {
         quotas: Quotas::default(),
         changed: Change::default(),
         person: None,
+        grants_changed_ms: 0,
     };
-    logged.apply(Command::from(update_rule("a", Some("b"), 2)).sent_by(&identity, Default::default())).unwrap();
+    logged.apply(Command::from(update_rule("a", Some("b"), 2)).sent_by(&identity, Default::default(), None)).unwrap();
     let entries = logged.look(&ALL);
     let [updated, created] = &entries[..] else { panic!("{entries:?}") };
     let settings = |name: &str, limit| {

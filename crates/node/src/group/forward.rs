@@ -69,7 +69,7 @@ impl NewCommand {
         // A command that may grant something always gets a request. Nodes need it to retry the command, and to report
         // that the caller is gone.
         let unnamed = command.may_grant().then(|| Request::unnamed(entropy, call, command.identity()));
-        let request = request_id.map(|id| Request::new(id, &command, call)).or(unnamed);
+        let request = request_id.map(|id| Request::new(id, &command, call).in_version(version)).or(unnamed);
         let is_retryable = request.is_some() || command.is_idempotent();
         let encoded = EncodedCommand::new(Envelope { space, request_id: request, entropy, command }, version)?;
         Ok(Self { encoded, is_retryable, may_wait })

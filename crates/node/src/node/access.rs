@@ -23,6 +23,8 @@ use crate::{GroupId, ProposeError, ReadError};
 const VERSION_PAUSE_MS: u64 = 20;
 /// How long a change waits for a group that does not answer, in ms.
 const FENCE_TIMEOUT_MS: u64 = 2_000;
+/// How long a node tries to catch up on identities before it decides whether it can do without, in ms.
+const CATCH_UP_MS: u64 = 1_000;
 /// How often a node tells the catalogue which tokens were used, in ms.
 pub(super) const NOTE_USES_MS: u64 = 3_000;
 /// Identities that are read at a time. Meanwhile, no entry is applied.
@@ -66,19 +68,44 @@ impl Node {
         self.inner.catalogue.has_contact() && !self.is_directory_behind()
     }
 
-    /// Whether this node has started or has regained contact since the last [`Node::refresh_directory`].
+    /// Whether this node has started or has regained contact, and has not caught up on identities since.
     #[must_use]
     pub fn is_directory_behind(&self) -> bool {
-        let catalogue = &self.inner.catalogue;
-        self.inner.directory_absences.load(Ordering::SeqCst) < catalogue.absences()
-            && !catalogue.leader.is_this_node_alone()
-            && !bugs::is_on(Bug::ContactConfirmsRights)
+        self.inner.is_directory_behind()
     }
 
-    /// Whether this node has not even caught up to its own entry into the cluster. It cannot know whether access control is on.
-    #[must_use]
-    pub fn lacks_directory(&self) -> bool {
-        self.is_directory_behind() && self.inner.records().iter().all(|record| record.node != self.inner.id.0)
+    /// Waits until a node whose directory is behind may identify the caller of a request. It goes on with what it knows only if the
+    /// catalogue has no leader. And what it has stored before its start is enough only for a stale read, because it may be of any age.
+    ///
+    /// # Errors
+    /// If the node must not serve the request.
+    pub fn catch_up_on_rights(&self, is_stale_read: bool) -> BoxFuture<'_, Result<(), ReadError>> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            let limit = Duration::from_millis(CATCH_UP_MS);
+            if matches!(timeout(inner.tasks.as_ref(), limit, self.refresh_directory()).await, Some(Ok(()))) {
+                return Ok(());
+            }
+            // Before a node has its own entry, it cannot even know whether access control was ever enabled.
+            let is_member = || inner.records().iter().any(|record| record.node == inner.id.0);
+            let knows_enough = inner.directory_contact.load(Ordering::SeqCst) > 0 || is_stale_read && is_member();
+            if knows_enough && !inner.catalogue.has_contact() || bugs::is_on(Bug::StoredRightsAfterTimeout) {
+                return Ok(());
+            }
+            self.refresh_directory().await
+        })
+    }
+
+    /// Waits until an identity has lost rights or has other grants. Returns it as it is then, or `None` if it was deleted.
+    pub async fn changed_rights(&self, known: &Identity) -> Option<Arc<Identity>> {
+        loop {
+            let changed = self.inner.directory_changed.notified();
+            let current = Arc::clone(self.directory().current(known)?);
+            if current.right != known.right || current.grants_changed_ms != known.grants_changed_ms {
+                return Some(current);
+            }
+            changed.await;
+        }
     }
 
     /// Whether an identity has lost these rights, by the fences of the first group with data. This needs no leader of the catalogue.
@@ -94,13 +121,7 @@ impl Node {
     /// # Errors
     /// If no leader answers.
     pub fn refresh_directory(&self) -> BoxFuture<'_, Result<(), ReadError>> {
-        Box::pin(async move {
-            let absences = self.inner.catalogue.absences();
-            self.inner.catalogue.read(|_| ()).await?;
-            self.inner.update_directory();
-            self.inner.directory_absences.fetch_max(absences, Ordering::SeqCst);
-            Ok(())
-        })
+        Box::pin(self.inner.refresh_directory())
     }
 
     /// Changes who may do what. When this returns, this node and a majority of all nodes know the change. The others learn of
@@ -242,6 +263,31 @@ impl Inner {
         }
     }
 
+    fn is_directory_behind(&self) -> bool {
+        self.directory_contact.load(Ordering::SeqCst) < self.catalogue.contacts()
+            && !self.catalogue.leader.is_this_node_alone()
+            && !bugs::is_on(Bug::ContactConfirmsRights)
+    }
+
+    async fn refresh_directory(&self) -> Result<(), ReadError> {
+        let contact = self.catalogue.contacts();
+        self.catalogue.read(|_| ()).await?;
+        self.update_directory();
+        self.directory_contact.fetch_max(contact, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Catches up without waiting for a request, which may come only when the catalogue has no leader any more.
+    pub(super) async fn keep_directory_current(&self) {
+        let is_behind = self.directory_contact.load(Ordering::SeqCst) < self.catalogue.contacts();
+        if is_behind
+            && self.catalogue.has_contact()
+            && let Err(error) = self.refresh_directory().await
+        {
+            tracing::debug!(%error, "could not catch up on identities yet");
+        }
+    }
+
     pub(super) fn update_directory(&self) {
         let known = self.directory.read().state;
         let changed = self.catalogue.replica.blocking_read(|state| {
@@ -251,6 +297,7 @@ impl Inner {
         if let Some(mut directory) = changed {
             directory.keep_uses(&self.directory.read());
             *self.directory.write() = Arc::new(directory);
+            self.directory_changed.notify_waiters();
         }
     }
 

@@ -107,6 +107,7 @@ impl Inner {
         self.every(CHECK_MS, |node| Box::pin(async move { node.supply_segments().await }));
         self.every(payload_upkeep::SWEEP_MS, |node| Box::pin(async move { node.shed_records().await }));
         self.every(NOTE_CLOCKS_MS, |node| Box::pin(async move { node.note_clock_offsets(false).await }));
+        self.every(RECONCILE_MS, |node| Box::pin(async move { node.keep_directory_current().await }));
         self.every(NOTE_USES_MS, |node| Box::pin(async move { node.note_uses().await }));
         self.every(super::scrub::STEP_MS, |node| Box::pin(async move { node.scrub().await }));
     }

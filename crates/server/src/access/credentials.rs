@@ -47,7 +47,7 @@ impl Credentials {
             now => now,
         };
         let now = now.map_err(|Unidentified { failure, .. }| failure)?;
-        if self.end.is_cancelled() || now.right() != self.principal.right() {
+        if self.end.is_cancelled() || now.grants_version() != self.principal.grants_version() {
             return Err(refusal::problem(Refusal::RightsChanged).into());
         }
         Ok(())

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     access::{self, Callers, Credentials, Gate, Unidentified},
-    app::App,
+    app::{App, Source, is_about_this_node},
     audit,
     auth::{Principal, REJECTION_DELAY},
     caller::{Caller, Overlap, Receipts, Turn},
@@ -35,7 +35,7 @@ use crate::{
 };
 use batch::Batch;
 
-/// What was just read again for a request, so that it does not wait for that twice.
+/// What the server has already fetched for a request. A request waits for each at most once.
 #[derive(Clone, Copy, Debug)]
 struct Renewed {
     /// Who may do what.
@@ -251,21 +251,39 @@ impl Admit {
         if let Err(failure) = running.reserve_slot() {
             return Admitted::refused(failure, running);
         }
-        let admit = self.clone();
+        let (admit, source) = (self.clone(), source_of(&routed));
         Admitted::later(async move {
             let renewal = async {
                 match &keys_url {
-                    Some(url) => admit.app.read_issuer_keys(url).await,
-                    None => admit.app.catch_up_on_rights().await,
+                    Some(url) => admit.app.read_issuer_keys(url).map(Ok).await,
+                    None => admit.app.catch_up_on_rights(source).await,
                 }
             };
-            tokio::select! {
-                () = renewal => {}
-                () = admit.app.stopping.cancelled() => {}
-            }
+            let renewed = tokio::select! {
+                renewed = renewal => renewed,
+                () = admit.app.stopping.cancelled() => Err(shutting_down()),
+            };
             running.slot = None;
+            if let Err(failure) = renewed {
+                return Admitted::refused(failure, running).await;
+            }
             admit.admit(routed, running, Renewed { directory: true, keys: keys_url.is_some() }).await
         })
+    }
+}
+
+fn source_of(Routed { request, endpoint, .. }: &Routed) -> Source {
+    let Some(endpoint) = endpoint else { return Source::ThisNode };
+    let is_stale = || request.uri().query().is_some_and(|it| it.split('&').any(|pair| pair == "consistency=stale"));
+    match endpoint.signature.callers {
+        Callers::Public => Source::ThisNode,
+        Callers::With(permission) if is_about_this_node(permission) => Source::ThisNode,
+        // The backups are not in the cluster, and are needed most when that has no leader.
+        _ if endpoint.path.starts_with("/v1/cluster/backups") => Source::Replica,
+        _ if matches!(endpoint.effect, Effect::Reads | Effect::Queries | Effect::Watches) && is_stale() => {
+            Source::Replica
+        }
+        _ => Source::Leader,
     }
 }
 

@@ -37,6 +37,11 @@ impl Principal {
         if let Self::Identity(identity) = self { Some(identity.right) } else { None }
     }
 
+    /// Differs after every change of what it may do.
+    pub(crate) fn grants_version(&self) -> Option<(Right, u64)> {
+        if let Self::Identity(identity) = self { Some((identity.right, identity.grants_changed_ms)) } else { None }
+    }
+
     /// Its quotas. Only identities can have some.
     pub(crate) fn quotas(&self) -> willow_core::access::Quotas {
         if let Self::Identity(identity) = self { identity.quotas } else { willow_core::access::Quotas::default() }

@@ -103,7 +103,7 @@ mod tests {
         let right = Right { identity: IdentityNumber(1), epoch: 0 };
         let quotas = access::Quotas { calls_per_second, calls_at_once };
         let (grants, proofs, changed) = ([].into(), Vec::new(), Change::default());
-        Identity { name: "a".into(), right, grants, proofs, quotas, changed, person: None }
+        Identity { name: "a".into(), right, grants, proofs, quotas, changed, person: None, grants_changed_ms: 0 }
     }
 
     #[test]

@@ -348,6 +348,7 @@ mod tests {
             quotas: Quotas::default(),
             changed: Change::default(),
             person: None,
+            grants_changed_ms: 0,
         };
         Directory::with([identity], [issuer])
     }

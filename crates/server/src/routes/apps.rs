@@ -120,7 +120,7 @@ pub(super) async fn await_changes(app: &InSpace, declared: &Declared) -> Vec<Dec
 
 async fn change<O>(app: &InSpace, caller: Caller, command: impl Fn(Option<Box<str>>) -> O) -> Result<Declared, Failure>
 where
-    O: willow_core::Operation<Reply = Declared> + visibility::Restrict,
+    O: willow_core::Operation<Reply = Declared> + visibility::Restrict + Clone,
 {
     let mut declared = app.propose(command(None), caller.clone()).await?;
     let propose = |command| async { app.propose(command, caller.on_the_side()).await.map(Some) };

@@ -84,7 +84,7 @@ pub(crate) async fn register_worker(
 
 /// A worker shares a profile only with those that have its identity and its grants.
 fn profile_id(app: &InSpace, name: &str, rights: &Rights) -> Id {
-    let hash = blake3::hash(format!("{:?} {rights:?} {name}", app.right()).as_bytes());
+    let hash = blake3::hash(format!("{:?} {rights:?} {name}", app.grants_version().map(|(right, _)| right)).as_bytes());
     Id::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
 

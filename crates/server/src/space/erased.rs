@@ -11,10 +11,16 @@ use crate::{
 
 /// An operation of any type.
 pub(super) trait ErasedOperation: Restrict {
+    fn to_command(&self) -> Command;
+
     fn into_command(self: Box<Self>) -> Command;
 }
 
-impl<O: Operation + Restrict> ErasedOperation for O {
+impl<O: Operation + Restrict + Clone> ErasedOperation for O {
+    fn to_command(&self) -> Command {
+        self.clone().into()
+    }
+
     fn into_command(self: Box<Self>) -> Command {
         (*self).into()
     }

@@ -2,6 +2,7 @@
 
 pub(super) mod access;
 pub(super) mod capacity;
+mod changed_grants;
 pub(super) mod cross_origin;
 pub(super) mod hidden;
 pub(super) mod issuers;

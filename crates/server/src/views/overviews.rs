@@ -65,7 +65,7 @@ static FULLEST: LazyLock<Query> = LazyLock::new(|| {
 pub(crate) async fn get(app: &InSpace, consistency: Consistency) -> Result<Overview, Failure> {
     app.check_reader(consistency).await?;
     let seen = [Permission::QueuesRead, Permission::LocksRead, Permission::LimitsRead].map(|may| app.seen_with(may));
-    let right = if seen.iter().any(InSpace::is_restricted) { app.right() } else { None };
+    let right = if seen.iter().any(InSpace::is_restricted) { app.grants_version() } else { None };
     let mut cached = app.overviews.entry((app.number(), consistency == Consistency::Stale, right)).await;
     if let Some(cached) = cached.as_ref().filter(|cached| Instant::now() < cached.until) {
         let age_ms = u64::try_from(cached.made.elapsed().as_millis()).unwrap_or(u64::MAX);

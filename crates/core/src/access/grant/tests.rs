@@ -195,3 +195,28 @@ fn limits_use_implies_limits_check_without_changing_stored_grants() {
     };
     assert_eq!([worker, gateway].map(since), [Feature::AccessControl.since(), Feature::Checks.since()]);
 }
+
+/// A grant for some of two queues, and some of three values of two keys. No bit stands for all, also those that no grant names.
+fn grant_of_bits((queues, x, y): (u8, u8, u8)) -> Grant {
+    let chosen = |bits: u8| (0..3).filter(move |at| bits >> at & 1 == 1).map(|at| at.to_string());
+    let test = |(key, bits)| (bits > 0).then(|| format!("{key} in [{}]", Vec::from_iter(chosen(bits)).join(", ")));
+    let condition = Vec::from_iter([("x", x), ("y", y)].into_iter().filter_map(test)).join(" and ");
+    Grant { queues: chosen(queues).map(Into::into).collect(), ..grant(&[Permission::ItemsTake], &condition) }
+}
+
+proptest::proptest! {
+    #[test]
+    fn failure_207_a_grant_is_covered_if_others_allow_as_much_together(
+        old in (0..4_u8, 0..8_u8, 0..8_u8),
+        new in proptest::collection::vec((0..4_u8, 0..8_u8, 0..8_u8), 0..12),
+    ) {
+        let (old, new) = (grant_of_bits(old), Vec::from_iter(new.into_iter().map(grant_of_bits)));
+        let allows = |grants: &[Grant], case: u8| {
+            let scope = Scope::of(&grants.into(), Permission::ItemsTake, None);
+            let item = key_values(&format!("x={} y={}", case % 4, case / 4 % 4));
+            scope.of_queue(&Selector::Name((case / 16).to_string().into())).contains(&item)
+        };
+        let loses_nothing = (0..48).all(|case| !allows(std::slice::from_ref(&old), case) || allows(&new, case));
+        assert_eq!(old.is_covered_by_union(&new), loses_nothing);
+    }
+}

@@ -61,7 +61,7 @@ fn there_is_always_an_administrator() {
 }
 
 #[test]
-fn failure_204_a_grant_for_something_else_ends_no_waits() {
+fn only_a_lost_permission_raises_the_epoch() {
     let grant = |permission: Permission, space: Option<&str>| Grant {
         space: space.map(Into::into),
         ..Grant::of([permission].into_iter().collect())
@@ -71,8 +71,9 @@ fn failure_204_a_grant_for_something_else_ends_no_waits() {
         (vec![own.clone()], false),
         (vec![own.clone(), grant(Permission::LimitsUse, Some("other"))], false),
         (vec![own.clone(), grant(Permission::ItemsAdd, None)], false),
-        (vec![own.clone(), grant(Permission::LimitsUse, None)], true),
-        (vec![own.clone(), grant(Permission::LimitsCheck, Some("shop"))], true),
+        (vec![own.clone(), grant(Permission::LimitsUse, None)], false),
+        (vec![grant(Permission::LimitsUse, None)], false),
+        (vec![grant(Permission::LimitsUse, Some("other"))], true),
         (vec![grant(Permission::ItemsAdd, None)], true),
     ];
     for (grants, ends_waits) in changes {

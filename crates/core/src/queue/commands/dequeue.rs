@@ -15,7 +15,7 @@ use crate::{
         Error, Queues,
         dispatch::{
             background_search::{SEARCH_MS, extend_sweep, is_searching, search_in_background},
-            batches::{give_items, reply_with_batch},
+            batches::{give_items, reply_with_batch, rest_of},
             consumers::{link_consumer, remove_consumer, return_later},
             lapsed_claims::keep_wanted_claims,
             serve::{serve_consumers, serve_returned},
@@ -24,7 +24,7 @@ use crate::{
         state::rows::{Consumer, LostDeliveries, QueueRow},
         validate,
     },
-    table::Slot,
+    table::{Slot, Table},
     types::{
         dequeue::{Dequeue, Order, TolerationOperator},
         queue_outcome::{Delivered, Delivery, Outcome},
@@ -110,6 +110,26 @@ pub(in crate::queue) fn caller_is_back(queues: &mut Queues, waiter: WaiterId, li
     state.consumer_copies += usize::from(*is_copy);
     state.groups.insert(waiter, dequeue, &state.index);
     serve_returned(queues, waiter, limiter, cx);
+}
+
+/// What a waiting consumer wants by its retry, if that has another query or cursor.
+pub(in crate::queue) fn changed_wait(
+    queues: &Queues,
+    waiter: WaiterId,
+    retry: Dequeue,
+    version: LogVersion,
+) -> Result<Option<Dequeue>, Error> {
+    let Some(consumer) = queues.consumers.by_key(&waiter) else { return Ok(None) };
+    check(&retry, version)?;
+    let differs = |wanted: &Dequeue| wanted.query != consumer.dequeue.query || wanted.order != consumer.dequeue.order;
+    Ok(rest_of(queues, consumer, retry).filter(differs))
+}
+
+/// Lets a consumer wait for what [`changed_wait`] has returned. It keeps its position and its deadline. Its caller must be away, so that it is in no group.
+pub(in crate::queue) fn change_wait(consumers: &mut Table<Consumer>, waiter: WaiterId, wanted: Dequeue) {
+    if let Some(consumer) = consumers.slot(&waiter).and_then(|slot| consumers.get_mut(slot)) {
+        consumer.dequeue = Arc::new(wanted);
+    }
 }
 
 /// Ends the wait of a consumer whose deadline has come.

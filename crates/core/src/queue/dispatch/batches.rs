@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use willow_model::KeyValues;
 use willow_query::{Filter, Op};
 
 use super::{
@@ -31,17 +32,26 @@ impl Dequeue {
     pub(super) fn items_at_once(&self) -> usize {
         if self.batch.as_ref().is_some_and(|batch| batch.key.is_some()) { 1 } else { self.max_items as usize }
     }
-}
 
-impl Consumer {
-    fn start_batch(&mut self, first: &Delivery, cx: &Context) {
-        let Dequeue { batch: Some(batch), query, wait_ms, .. } = Arc::make_mut(&mut self.dequeue) else { return };
-        (self.deadline_ms, *wait_ms) = (cx.after(batch.fill_ms), batch.fill_ms.max(1));
+    /// From now on, it wants what belongs into a batch with this item.
+    fn start_batch(&mut self, first: &KeyValues) {
+        let Self { batch: Some(batch), query, wait_ms, .. } = self else { return };
+        *wait_ms = batch.fill_ms.max(1);
         if let Some(key) = batch.key.take() {
-            let same = first.key_values.get(&key).map_or(Op::Exists(false), |value| Op::Eq(value.to_value()));
+            let same = first.get(&key).map_or(Op::Exists(false), |value| Op::Eq(value.to_value()));
             query.filter = Filter::and([Filter::term(key, same), query.filter.clone()]);
         }
     }
+}
+
+/// What the retry of a consumer's request still wants, after what it has collected. `None` if that is not known, because these items are gone.
+pub(in crate::queue) fn rest_of(queues: &Queues, consumer: &Consumer, mut retry: Dequeue) -> Option<Dequeue> {
+    if !consumer.batch.is_empty() {
+        let item = consumer.batch.iter().find_map(|delivered| queues.items.by_key(&delivered.item))?;
+        retry.start_batch(&queues.channel_row(item.channel).key_values);
+        retry.max_items = consumer.dequeue.max_items;
+    }
+    Some(retry)
 }
 
 /// Gives at least one item to a waiting consumer. This ends its wait, unless its batch has capacity for more.
@@ -55,11 +65,12 @@ pub(in crate::queue) fn give_items(
     let Some(slot) = queues.consumers.slot(&waiter) else { return };
     let mut consumer = remove_consumer(queues, slot, cx).expect("its slot was just found");
     cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
-    if consumer.dequeue.batch.is_none() {
+    let Some(fill_ms) = consumer.dequeue.batch.as_ref().map(|batch| batch.fill_ms) else {
         return cx.resolve(waiter, Ok(Outcome::Dequeued(items).into()));
-    }
+    };
     if consumer.batch.is_empty() {
-        consumer.start_batch(&items[0], cx);
+        consumer.deadline_ms = cx.after(fill_ms);
+        Arc::make_mut(&mut consumer.dequeue).start_batch(&items[0].key_values);
     }
     let mut taken = Taken { items, ..Taken::default() };
     while !taken.items.is_empty() {

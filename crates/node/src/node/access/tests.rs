@@ -96,3 +96,25 @@ fn failure_203_a_restarted_node_does_not_trust_the_rights_that_it_has_stored() {
         is_honest && node.has_new_directory()
     });
 }
+
+#[test]
+fn failure_206_a_restarted_node_serves_only_stale_reads_until_it_has_caught_up() {
+    catches(&[Bug::StoredRightsAfterTimeout], || async {
+        let mut cluster = Cluster::of(3).await;
+        sleep_ms(1_000).await;
+        cluster.crash(2);
+        cluster.node(1).change_access(create("root"), None, None).await.unwrap();
+        cluster.crash(1);
+        sleep_ms(3_000).await;
+        // It has caught up once, and missed nothing.
+        cluster.node(1).catch_up_on_rights(false).await.unwrap();
+        cluster.crash(0);
+        cluster.start(2).await;
+        cluster.node(3).catch_up_on_rights(true).await.unwrap();
+        let is_refused = cluster.node(3).catch_up_on_rights(false).await.is_err();
+        cluster.start(0).await;
+        let node = cluster.node(3);
+        crate::testing::until("it catches up by itself", || !node.is_directory_behind()).await;
+        is_refused && node.directory().is_on
+    });
+}

@@ -8,7 +8,7 @@ use willow_core::{
     Command, Outcome, Refusal,
     command::CancelRequest,
     limiter, locker,
-    partition::{Locate, Location, PartitionError, PartitionMap, ValueHash},
+    partition::{Locate, Location, MappedPartition, PartitionError, PartitionMap, ValueHash},
     queue::{self, Outcome as Done},
 };
 use willow_query::{Filter, Query};
@@ -148,6 +148,28 @@ impl Router {
         Ok(self.read(self.at_home(), Locate { request, ..Locate::default() }).await? == Location::Here)
     }
 
+    async fn record_at_home(&self, note: Option<willow_core::RequestId>) -> Result<()> {
+        let route = Route { expects: self.at_home().1, records_empty: true, ..Route::default() };
+        // Only the record of this command matters.
+        let (call, command) = (Call::default().with_request(note), HomeCommand::NewTicket.into());
+        self.propose(self.home, Some(route), &call, command).await.map(drop)
+    }
+
+    /// The partitions that have executed an attempt which has ended, if the grants that choose them may have changed since.
+    async fn earlier_partitions(&self, map: &PartitionMap, call: &Call) -> Result<Option<Vec<MappedPartition>>> {
+        if !self.may_have_had_other_grants(call) || !self.is_recorded_at_home(call.part(Part::Ended).request).await? {
+            return Ok(None);
+        }
+        let mut partitions = Vec::new();
+        for partition in all(map) {
+            let locate = Locate { request: call.part(Part::Epoch(partition.epoch)).request, ..Locate::default() };
+            if self.read(whole(partition), locate).await? != Location::Unknown {
+                partitions.push(partition);
+            }
+        }
+        Ok(Some(partitions).filter(|it| !it.is_empty()))
+    }
+
     /// The records of a command for all partitions do not move with any value. So after a transfer, a retry would execute it again,
     /// and might purge items that were added since. It is refused instead.
     async fn check_repeatable(&self, map: &PartitionMap, call: &Call, progress: &mut Progress) -> Result<()> {
@@ -159,16 +181,8 @@ impl Router {
             progress.is_retry = Some(self.is_recorded_at_home(begun).await?);
         }
         if progress.is_retry == Some(false) {
-            let route = Route { expects: self.at_home().1, records_empty: true, ..Route::default() };
             for note in [used_map, begun] {
-                // Only the record of this command matters.
-                self.propose(
-                    self.home,
-                    Some(route),
-                    &Call::default().with_request(note),
-                    HomeCommand::NewTicket.into(),
-                )
-                .await?;
+                self.record_at_home(note).await?;
             }
         } else if !self.is_recorded_at_home(used_map).await? {
             self.read_home(false).await?;
@@ -196,7 +210,8 @@ impl Router {
     ) -> Executed {
         Box::pin(self.check_repeatable(map, call, progress)).await?;
         let (done, mut is_cut_short) = (&mut progress.by_partition, false);
-        for partition in matching(map, query.map_or(&Filter::all(), |query| &query.filter)) {
+        let earlier = Box::pin(self.earlier_partitions(map, call)).await?;
+        for partition in earlier.unwrap_or_else(|| matching(map, query.map_or(&Filter::all(), |it| &it.filter))) {
             if done.contains_key(&(partition.space.0, partition.epoch)) {
                 continue;
             }
@@ -223,6 +238,9 @@ impl Router {
                 executed => Ok(executed?.0),
             };
             done.insert((partition.space.0, partition.epoch), outcome);
+        }
+        if call.depends_on_grants() {
+            Box::pin(self.record_at_home(call.part(Part::Ended).request)).await?;
         }
         let refused = done.values().find_map(|outcome| outcome.as_ref().err());
         let mut sum = match (done.values().flatten().cloned().reduce(|sum, part| add(sum, part, merge)), refused) {

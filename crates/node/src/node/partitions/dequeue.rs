@@ -81,8 +81,9 @@ struct Search<'a> {
 impl Router {
     pub(super) async fn dequeue(&self, map: &PartitionMap, call: &Call, dequeue: &Dequeue) -> Executed {
         let repeats = Repeats { router: self, map, call, dequeue, began_ms: self.now_ms() };
-        if repeats.may_have_had_other_grants()
-            && let Some(taken) = Box::pin(repeats.repeat_anywhere()).await?
+        // An attempt for a single value is not recorded in the anchor.
+        if self.may_have_had_other_grants(call)
+            && let Some(taken) = Box::pin(repeats.repeat()).await?
         {
             return Ok(taken);
         }

@@ -18,8 +18,8 @@ use willow_model::{
 };
 
 use super::{
-    outages::{PROBE_MS, Patience},
-    router::{Call, Executed, Part, Result, Router, all, is_paused, is_stale, matching, owner, unexpected, whole},
+    outages::PROBE_MS,
+    router::{Call, Executed, Part, Result, Router, all, is_paused, matching, owner, unexpected, whole},
 };
 use crate::{ProposeError, write::receipt::Receipt};
 
@@ -58,11 +58,10 @@ impl Repeats<'_> {
 
     /// Asks for work, and for the answers of other attempts.
     pub(super) fn find(&self) -> FindWork {
-        let requests = match self.anchor() {
-            Some(_) => self.requests().map(|(id, _)| id).collect(),
-            None => self.call.request.into_iter().collect(),
-        };
-        FindWork { queue: id_of(&self.dequeue.queue), requests, poll: None }
+        match self.anchor() {
+            Some(_) => self.find_all(),
+            None => FindWork { requests: self.call.request.into_iter().collect(), ..self.find_all() },
+        }
     }
 
     /// The id of the request in its anchor. `None` if that makes no choice.
@@ -79,44 +78,23 @@ impl Repeats<'_> {
         }
     }
 
-    /// Grants narrow the query, and so decide where an attempt is recorded. Whether an earlier one may have had others.
-    pub(super) fn may_have_had_other_grants(&self) -> bool {
-        let until_ms = self.call.grants_changed_ms.saturating_add(limits::REQUEST_ID_RETENTION_MS);
-        self.call.grants_changed_ms > 0
-            && self.call.request.is_some_and(|id| !id.is_unnamed())
-            && self.router.node.directory_now_ms() < until_ms
-            && !bugs::is_on(Bug::RetryFollowsNewGrants)
-    }
-
-    /// Like [`Self::repeat`], in whichever partition. It is refused if the query has changed. It does not wait for a partition that is down.
-    pub(super) async fn repeat_anywhere(&self) -> Result<Option<Taken>> {
-        let mut partitions = all(self.map);
-        partitions.retain(|it| !self.router.is_down(it.space));
-        let answers = self.router.read_available(&partitions, &self.find_all(), Patience::Brief).await;
-        let mut with_items = Vec::new();
-        for (partition, answer) in partitions.into_iter().zip(answers) {
-            match answer {
-                Ok(found) => with_items.extend((!found.first_items.is_empty()).then_some(partition)),
-                Err(error) if is_stale(&error) => return Err(error),
-                Err(_) => {}
-            }
-        }
-        if with_items.is_empty() { Ok(None) } else { self.repeat_in(&with_items).await }
-    }
-
     async fn gather(&self, found: Vec<(MappedPartition, FoundWork)>, item: Option<Id>) -> Result<Option<Taken>> {
         let attempt = |(id, wait_ms)| (id, Dequeue { wait_ms, ..self.dequeue.clone() }.into());
         let attempts: Vec<_> = self.requests().map(attempt).collect();
         self.router.gather(found, item, (self.call, self.dequeue), &attempts).await
     }
 
-    /// `None` if no earlier attempt has taken items.
-    pub(super) async fn repeat(&self) -> Result<Option<Taken>> {
-        self.repeat_in(&matching(self.map, &self.dequeue.query.filter)).await
+    /// Where other attempts may have taken items.
+    fn partitions(&self) -> Vec<MappedPartition> {
+        match self.router.may_have_had_other_grants(self.call) {
+            true => all(self.map),
+            false => matching(self.map, &self.dequeue.query.filter),
+        }
     }
 
-    async fn repeat_in(&self, partitions: &[MappedPartition]) -> Result<Option<Taken>> {
-        let found = self.router.find_answers(partitions, &self.find_all()).await?;
+    /// `None` if no earlier attempt has taken items.
+    pub(super) async fn repeat(&self) -> Result<Option<Taken>> {
+        let found = self.router.find_answers(&self.partitions(), &self.find_all()).await?;
         let items = found.iter().flat_map(|(_, work)| &work.first_items).filter(|_| self.anchor().is_some());
         let mut items: BTreeSet<Id> = items.copied().collect();
         // The node of an earlier attempt has failed before it gave its surplus back. Its worker may have either answer.
@@ -156,7 +134,7 @@ impl Repeats<'_> {
         let mut replaces = None;
         while let Some(other) = self.choose(Choose { request, item, replaces }).await?.filter(|it| it.item != item) {
             let find = self.find();
-            let found = self.router.find_in(&matching(self.map, &self.dequeue.query.filter), &find).await?;
+            let found = self.router.find_in(&self.partitions(), &find).await?;
             match self.gather(found, Some(other.item)).await? {
                 Some(chosen) => (item, taken, replaces) = (other.item, chosen, None),
                 None => replaces = Some(other.number),

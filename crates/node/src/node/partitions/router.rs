@@ -12,7 +12,8 @@ use willow_core::{
     Command, Feature, Outcome, Read, ReadOperation, ReadReply, Refusal, RequestId, SpaceNumber,
     access::Right,
     changes::ChangePlace,
-    command::{OnBehalf, targets::HiddenTargets},
+    command::{OnBehalf, request::Fingerprint, targets::HiddenTargets},
+    limits,
     partition::{
         Expectation, GetPartition, MappedPartition, PageStart, PartitionCommand, PartitionError, PartitionMap,
         PartitionOutcome, PartitionView, Route, RoutedRead, RoutedReply, ValueHash,
@@ -85,10 +86,18 @@ impl RoutingState {
 pub(super) struct Call {
     pub(super) request: Option<RequestId>,
     caller: Caller,
-    identity: Option<(Right, Option<Box<str>>, HiddenTargets)>,
-    /// See [`OnBehalf::grants_changed_ms`].
-    pub(super) grants_changed_ms: u64,
+    sender: Option<Sender>,
     pub(super) wait: Arc<WaitState>,
+}
+
+/// An [`OnBehalf`] without its command.
+#[derive(Clone, Debug)]
+struct Sender {
+    right: Right,
+    name: Option<Box<str>>,
+    hidden: HiddenTargets,
+    grants_changed_ms: u64,
+    as_sent: Option<Fingerprint>,
 }
 
 /// A part of a command.
@@ -102,9 +111,10 @@ pub(super) enum Part {
     Next,
     Value(ValueHash),
     Epoch(u64),
-    /// Notes in the home: a command for all partitions has begun, and has used the map with this epoch.
+    /// Notes in the home: a command for all partitions has begun, has used the map with this epoch, and has ended.
     Begun,
     Map(u64),
+    Ended,
     /// A change of the plan, apart from its journal entry.
     Plan,
 }
@@ -114,8 +124,15 @@ impl Call {
     pub(super) fn of(command: Command, request: Option<RequestId>, caller: Caller) -> (Self, Command) {
         let call = Self { request, caller, ..Self::default() };
         let Command::OnBehalf(sent) = command else { return (call, command) };
-        let OnBehalf { right, name, command, hidden, grants_changed_ms } = *sent;
-        (Self { identity: Some((right, name, hidden)), grants_changed_ms, ..call }, command)
+        let OnBehalf { right, name, command, hidden, grants_changed_ms, as_sent } = *sent;
+        // The parts are recorded alike, whether or not grants have narrowed this attempt.
+        let as_sent = as_sent.or_else(|| Fingerprint::as_sent(&command, request));
+        (Self { sender: Some(Sender { right, name, hidden, grants_changed_ms, as_sent }), ..call }, command)
+    }
+
+    /// Whether an identity sends it, and may retry it.
+    pub(super) fn depends_on_grants(&self) -> bool {
+        self.sender.is_some() && self.request.is_some_and(|id| !id.is_unnamed())
     }
 
     /// Fails if the caller retries by itself. It may have been refused since, so another attempt could take something for nobody.
@@ -135,6 +152,7 @@ impl Call {
             Part::Begun => (6, 0),
             Part::Map(epoch) => (7, epoch),
             Part::Plan => (8, 0),
+            Part::Ended => (9, 0),
         };
         Self { request: self.request.map(|id| id.part((kind << 48 | number) as usize)), ..self.clone() }
     }
@@ -213,6 +231,16 @@ impl Router {
     /// Whether every node has a feature.
     pub(super) fn has(&self, feature: Feature) -> bool {
         self.node.inner.data.has_version(feature.since())
+    }
+
+    /// Grants narrow a query, and so decide where an attempt is recorded. Whether an earlier attempt may have had other grants.
+    pub(super) fn may_have_had_other_grants(&self, call: &Call) -> bool {
+        let is_recent = |at_ms: u64| {
+            at_ms > 0 && self.node.directory_now_ms() < at_ms.saturating_add(limits::REQUEST_ID_RETENTION_MS)
+        };
+        call.depends_on_grants()
+            && call.sender.as_ref().is_some_and(|sender| is_recent(sender.grants_changed_ms))
+            && !bugs::is_on(Bug::RetryFollowsNewGrants)
     }
 
     pub(super) fn random(&self) -> u128 {
@@ -307,9 +335,9 @@ impl Router {
         if route.is_some() && self.outage(space).is_some_and(|outage| outage.is_paused) {
             return Box::pin(std::future::ready(Err(PartitionError::Paused.into())));
         }
-        if let Some((right, name, hidden)) = call.identity.clone() {
-            let grants_changed_ms = call.grants_changed_ms;
-            command = Command::OnBehalf(Box::new(OnBehalf { right, name, command, hidden, grants_changed_ms }));
+        if let Some(Sender { right, name, hidden, grants_changed_ms, as_sent }) = call.sender.clone() {
+            command =
+                Command::OnBehalf(Box::new(OnBehalf { right, name, command, hidden, grants_changed_ms, as_sent }));
         }
         let proposing = match route {
             Some(route) => self.node.propose_at(space, command.routed(route), call.request, call.caller),

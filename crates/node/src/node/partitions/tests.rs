@@ -2,6 +2,7 @@
 
 mod aborts;
 mod backups;
+mod changed_grants;
 mod checks;
 mod deletion;
 mod erasure;

@@ -444,7 +444,7 @@ pub(in crate::routes) async fn read_until<T, F: Future<Output = Result<T, Failur
         let reply = tokio::select! {
             biased;
             () = app.stopping.cancelled() => return Err(shutting_down()),
-            reply = read(part_ms) => reply?,
+            reply = app.unless_revoked(read(part_ms)) => reply?,
         };
         if wait_ms == 0 || is_final(&reply) {
             return Ok(reply);

@@ -90,7 +90,7 @@ fn says(reply: &Reply, code: ErrorCode, text: &str) {
 }
 
 /// Reads again and again, until the text has this in it.
-async fn until(wanted: &str, read: impl AsyncFn() -> String) -> String {
+pub(super) async fn until(wanted: &str, read: impl AsyncFn() -> String) -> String {
     let start_time = Instant::now();
     loop {
         let text = read().await;

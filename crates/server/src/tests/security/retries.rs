@@ -2,7 +2,6 @@
 
 use http::Method;
 use serde_json::{Value, json};
-use willow_api::ErrorCode;
 
 use super::access::Guarded;
 use crate::tests::harness::CLIENT;
@@ -87,7 +86,7 @@ impl Client<'_> {
 }
 
 /// A server whose own calls are those of the administrator, in the space `shop`.
-async fn shop(is_partitioned: bool) -> Guarded {
+pub(super) async fn shop(is_partitioned: bool) -> Guarded {
     let mut guarded = Guarded::start().await;
     guarded.server.token.clone_from(&guarded.admin);
     guarded.server.enter_shop().await;
@@ -126,40 +125,5 @@ async fn failure_201_a_retry_is_replayed_although_its_target_is_gone() {
         }
         let acked = server.post("/v1/queues/q/items/ack", &json!({"items": [foreign]})).await.ok(200);
         assert!(acked["results"][0]["error"].is_null(), "the hidden item was touched: {acked}");
-    }
-}
-
-#[tokio::test]
-async fn failure_202_a_retried_dequeue_takes_nothing_more_after_grants_have_changed() {
-    let grant = |tenant: &str| json!({"allow": ["worker"], "space": "shop", "where": format!("tenant = \"{tenant}\"")});
-    let changes: [(&[&str], &[&str]); 4] =
-        [(&["a"], &["a", "b"]), (&["a", "b"], &["a"]), (&["a"], &["b"]), (&["a"], &["a"])];
-    for (is_partitioned, (before, after)) in changes.into_iter().flat_map(|it| [(false, it), (true, it)]) {
-        let guarded = shop(is_partitioned).await;
-        let server = &guarded.server;
-        let items: Vec<_> = ["a", "b"].repeat(9).iter().map(|it| json!({"key_values": {"tenant": it}})).collect();
-        server.post("/v1/queues/q/items/batch", &json!({"items": items})).await.ok(200);
-        let token = guarded.add("worker", grant("a")).await;
-        let set_grants = async |tenants: &[&str]| {
-            let grants: Vec<_> = tenants.iter().map(|tenant| grant(tenant)).collect();
-            server.call(Method::PATCH, "/v1/access/identities/worker", &json!({"grants": grants})).await.ok(200);
-        };
-        let dequeue = async |number: usize| {
-            guarded.post(&token, "/v1/queues/q/dequeue", json!({"request_id": number.to_string()})).await
-        };
-        set_grants(before).await;
-        let mut first = Vec::new();
-        for number in 0..4 {
-            first.push(dequeue(number).await.ok(200)["items"][0]["item"].clone());
-        }
-        set_grants(after).await;
-        for (number, item) in first.iter().enumerate() {
-            let retried = dequeue(number).await;
-            if before == after {
-                assert_eq!(retried.ok(200)["items"][0]["item"], *item);
-            } else {
-                retried.problem(ErrorCode::RequestIdReused);
-            }
-        }
     }
 }

@@ -1,0 +1,80 @@
+//! Proposes for a caller who may see only some of the resources, and whose grants may change between two attempts or during a wait.
+
+use std::{future::pending, sync::Arc};
+
+use willow_core::{
+    Command, Outcome, Refusal,
+    access::{Permission, Scope},
+    command::{request::Fingerprint, targets::HiddenTargets},
+    limiter::Selector,
+    queue,
+};
+
+use super::{InSpace, Proposal, erased::ErasedOperation};
+use crate::{auth::Principal, backend::BoxFuture, caller::Caller, convert::refusal};
+
+impl InSpace {
+    pub(super) fn propose_restricted<'a>(
+        &'a self,
+        mut operation: Box<dyn ErasedOperation + 'a>,
+        caller: Caller,
+    ) -> BoxFuture<'a, Proposal> {
+        Box::pin(async move {
+            let caller = Caller { overlap: caller.overlap.at_most_in_turn(), ..caller };
+            caller.turn.wait().await;
+            let as_sent = caller.request_id.and_then(|id| Fingerprint::as_sent(&operation.to_command(), Some(id)));
+            operation.restrict(&self.visibility().await?)?;
+            let mut command = operation.into_command();
+            let hidden = self.hidden_among(command.targets()).await?;
+            let caller = Caller { hidden: HiddenTargets::new(&hidden), as_sent, ..caller };
+            let (queue, may_wait) = (dequeued_from(&command).cloned(), command.may_wait());
+            let proposed = tokio::select! {
+                biased;
+                proposed = self.propose_command(command, caller) => proposed,
+                // The retry waits at the same position, with the new scope.
+                () = self.scope_changes(queue.as_ref().filter(|_| may_wait)) => {
+                    Err(refusal::problem(Refusal::RightsChanged).into())
+                }
+            };
+            match proposed {
+                Ok(outcome) => Ok(self.without_hidden_items(outcome, queue.as_ref())),
+                Err(failure) => Err(self.without_hidden(failure, &hidden).await?),
+            }
+        })
+    }
+
+    /// Returns when the caller may take other items from this queue than it could when its request began.
+    async fn scope_changes(&self, queue: Option<&Selector>) {
+        let (Some(queue), Principal::Identity(identity)) = (queue, &self.principal) else { return pending().await };
+        let (mut known, condition) = (Arc::clone(identity), self.scope.of_queue(queue).condition());
+        while let Some(changed) = self.backend.node().changed_rights(&known).await {
+            let scope = Scope::of(&changed.grants, Permission::ItemsTake, Some(self.space_name()));
+            if scope.of_queue(queue).condition() != condition {
+                return;
+            }
+            known = changed;
+        }
+    }
+
+    /// A replayed response may have items that the caller has lost the right to. They return when their leases expire.
+    fn without_hidden_items(&self, mut outcome: Outcome, queue: Option<&Selector>) -> Outcome {
+        if let Some(queue) = queue
+            && let Outcome::Queue(
+                queue::Outcome::Dequeued(items) | queue::Outcome::Settled(queue::SettleReply { next: items, .. }),
+            ) = &mut outcome
+        {
+            let scope = self.scope.of_queue(queue);
+            items.retain(|item| scope.contains(&item.key_values));
+        }
+        outcome
+    }
+}
+
+/// The queue from which a command takes items.
+fn dequeued_from(command: &Command) -> Option<&Selector> {
+    match command {
+        Command::Queue(queue::Command::Dequeue(dequeue)) => Some(&dequeue.queue),
+        Command::Queue(queue::Command::Settle(settle)) => Some(&settle.next.as_ref()?.queue),
+        _ => None,
+    }
+}

@@ -1,0 +1,216 @@
+//! The grants of a caller change between two attempts of a request, or while it waits.
+
+use http::Method;
+use serde_json::{Value, json};
+use willow_api::{ErrorCode, QueryInput};
+
+use super::{access::Guarded, login::until, retries::shop};
+use crate::tests::harness::Reply;
+
+/// The tenants of an identity. None stands for all.
+type Tenants = &'static [&'static str];
+
+const TENANTS: Tenants = &["a", "b", "c", "d", "e", "f"];
+const CHANGES: [(Tenants, Tenants); 7] = [
+    (&["a"], TENANTS),
+    (TENANTS, &["a"]),
+    (&["a"], &["b"]),
+    (&["a"], &["a"]),
+    (&["a", "b"], &["b", "a"]),
+    (&["a"], &[]),
+    (&[], &["a"]),
+];
+
+struct Identity<'a> {
+    guarded: &'a Guarded,
+    token: String,
+}
+
+impl<'a> Identity<'a> {
+    async fn with(guarded: &'a Guarded, tenants: Tenants) -> Self {
+        let identity = Self { guarded, token: guarded.add("team", json!({"allow": ["reader"], "space": "x"})).await };
+        identity.grant(tenants).await;
+        identity
+    }
+
+    async fn grant(&self, tenants: Tenants) {
+        let of = |tenant| json!({"allow": ["operator"], "space": "shop", "where": format!("tenant = \"{tenant}\"")});
+        let grants: Vec<_> = match tenants {
+            [] => vec![json!({"allow": ["operator"], "space": "shop"})],
+            tenants => tenants.iter().map(of).collect(),
+        };
+        self.guarded.server.call(Method::PATCH, "/v1/access/identities/team", &json!({"grants": grants})).await.ok(200);
+    }
+
+    async fn post(&self, path: &str, body: &Value) -> Reply {
+        self.guarded.post(&self.token, path, body.clone()).await
+    }
+}
+
+async fn enqueue(guarded: &Guarded, tenants: &[&str]) {
+    let items: Vec<_> = tenants.iter().map(|it| json!({"key_values": {"tenant": it}})).collect();
+    guarded.server.post("/v1/queues/q/items/batch", &json!({"items": items})).await.ok(200);
+}
+
+fn tenant_query(test: &str) -> QueryInput {
+    format!("tenant {test}").parse().unwrap()
+}
+
+async fn queue(guarded: &Guarded) -> Value {
+    guarded.server.call(Method::GET, "/v1/queues/q", &Value::Null).await.ok(200)
+}
+
+async fn counts(guarded: &Guarded) -> Value {
+    let counts = queue(guarded).await["counts"].take();
+    json!({"waiting": counts["waiting"].as_u64().unwrap(), "in_flight": counts["in_flight"]})
+}
+
+/// The lease tokens of those deliveries that belong to these tenants.
+fn leases(deliveries: &Value, tenants: Tenants) -> Vec<Value> {
+    let is_shown = |it: &&Value| tenants.is_empty() || tenants.iter().any(|one| it["key_values"]["tenant"] == *one);
+    deliveries.as_array().into_iter().flatten().filter(is_shown).map(|it| it["lease_token"].clone()).collect()
+}
+
+#[tokio::test]
+async fn a_retry_gets_those_of_its_items_that_are_still_in_scope() {
+    for (is_partitioned, (before, after)) in CHANGES.into_iter().flat_map(|it| [(false, it), (true, it)]) {
+        let guarded = shop(is_partitioned).await;
+        enqueue(&guarded, &TENANTS.repeat(9)).await;
+        let team = Identity::with(&guarded, before).await;
+        let own = team.post("/v1/queues/q/dequeue", &json!({"query": tenant_query("= \"a\"")})).await.ok(200)["items"]
+            [0]
+        .take();
+        let settlement = json!({"item": own["item"], "lease_token": own["lease_token"], "action": "ack"});
+        let settle = ("/v1/queues/q/settle", json!({"request_id": "s", "items": [settlement], "next": {}}), "next");
+        let dequeue = |number: u32| ("/v1/queues/q/dequeue", json!({"request_id": number.to_string()}), "items");
+        let calls: Vec<_> = (0..4).map(dequeue).chain([settle]).collect();
+        let mut first = Vec::new();
+        for (path, body, field) in &calls {
+            first.push(team.post(path, body).await.ok(200)[field].take());
+        }
+        team.grant(after).await;
+        for ((path, body, field), first) in calls.iter().zip(first) {
+            let retried = team.post(path, body).await.ok(200);
+            assert_eq!(leases(&retried[field], &[]), leases(&first, after), "{before:?} to {after:?}: {body}");
+        }
+        assert_eq!(counts(&guarded).await["in_flight"], 5);
+        let other = json!({"request_id": "s", "items": [settlement], "next": {"max_items": 2}});
+        team.post("/v1/queues/q/settle", &other).await.problem(ErrorCode::RequestIdReused);
+    }
+}
+
+#[tokio::test]
+async fn failure_205_a_retried_bulk_operation_is_replayed_whatever_the_grants_are() {
+    for (is_partitioned, (before, after)) in CHANGES.into_iter().flat_map(|it| [(false, it), (true, it)]) {
+        let guarded = shop(is_partitioned).await;
+        enqueue(&guarded, TENANTS).await;
+        let team = Identity::with(&guarded, before).await;
+        let cancel = json!({"request_id": "1", "query": tenant_query("!= \"z\"")});
+        let first = team.post("/v1/queues/q/cancel", &cancel).await.ok(200);
+        enqueue(&guarded, TENANTS).await;
+        let left = counts(&guarded).await;
+        team.grant(after).await;
+        assert_eq!(team.post("/v1/queues/q/cancel", &cancel).await.ok(200), first, "{before:?} to {after:?}");
+        assert_eq!(counts(&guarded).await, left, "{before:?} to {after:?}");
+    }
+}
+
+#[tokio::test]
+async fn failure_204_a_waiter_keeps_its_position_when_its_grant_is_widened() {
+    for is_partitioned in [false, true] {
+        let guarded = shop(is_partitioned).await;
+        let (server, team) = (&guarded.server, Identity::with(&guarded, &["a"]).await);
+        let held = server.post("/v1/locks", &json!({"key_values": {"tenant": "a"}})).await.ok(200);
+        let widen = async {
+            let locks = async || server.post("/v1/locks/query", &json!({})).await.ok(200).to_string();
+            until(r#""position":1"#, locks).await;
+            team.grant(TENANTS).await;
+            let release = format!("/v1/locks/{}/release", held["locks"][0]["lock"].as_str().unwrap());
+            server.post(&release, &json!({"session": held["session"]})).await.ok(200);
+        };
+        let acquire = json!({"key_values": {"tenant": "a"}, "wait_ms": 300_000});
+        tokio::join!(team.post("/v1/locks", &acquire), widen).0.ok(200);
+    }
+}
+
+#[tokio::test]
+async fn a_waiting_dequeue_gets_the_wider_scope_at_its_old_position() {
+    let cases = [(false, "a"), (true, "a"), (false, "b")];
+    for ((is_partitioned, tenant), after) in cases.into_iter().flat_map(|it| [(it, TENANTS), (it, &[][..])]) {
+        let guarded = shop(is_partitioned).await;
+        let (server, team) = (&guarded.server, Identity::with(&guarded, &["a"]).await);
+        let waiting = async |count: u64| {
+            let consumers = async || queue(&guarded).await.to_string();
+            until(&format!(r#""consumers_waiting":{count}"#), consumers).await;
+        };
+        let first = async {
+            let dequeue = json!({"request_id": "1", "wait_ms": 300_000});
+            team.post("/v1/queues/q/dequeue", &dequeue).await.problem(ErrorCode::RightsChanged);
+            team.post("/v1/queues/q/dequeue", &dequeue).await.ok(200)
+        };
+        let second = async {
+            waiting(1).await;
+            let dequeue = json!({"query": tenant_query(&format!("= \"{tenant}\"")), "wait_ms": 300_000});
+            server.post("/v1/queues/q/dequeue", &dequeue).await.ok(200)
+        };
+        let widen = async {
+            waiting(2).await;
+            team.grant(after).await;
+            // Only the retry can take this. It would be away until then.
+            let probe = async || server.post("/v1/queues/q/consumers/query", &json!({})).await.ok(200).to_string();
+            until(if after.is_empty() { r#""query":"""# } else { r#"\"f\""# }, probe).await;
+            for data in [1, 2] {
+                server.post("/v1/queues/q/items", &json!({"key_values": {"tenant": tenant, "n": data}})).await.ok(201);
+            }
+        };
+        let (first, second, ()) = tokio::join!(first, second, widen);
+        assert_eq!([first, second].map(|it| it["items"][0]["key_values"]["n"].as_u64()), [Some(1), Some(2)]);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_goes_on_filling_after_its_retry() {
+    for after in [TENANTS, &["a"]] {
+        let guarded = shop(false).await;
+        let (server, team) = (&guarded.server, Identity::with(&guarded, &["a"]).await);
+        let add = async |tenant: &str, kind: &str| {
+            server.post("/v1/queues/q/items", &json!({"key_values": {"tenant": tenant, "kind": kind}})).await.ok(201);
+        };
+        let dequeue = json!({"request_id": "1", "max_items": 3, "batch_wait_ms": 300_000, "batch_key": "kind"});
+        add("a", "tea").await;
+        let collect = async || team.post("/v1/queues/q/dequeue", &dequeue).await;
+        let again = async {
+            until(r#""consumers_waiting":1"#, async || queue(&guarded).await.to_string()).await;
+            team.grant(after).await;
+            let fill = async {
+                for kind in ["jam", "tea", "jam", "tea", "tea"] {
+                    add(after[after.len() - 1], kind).await;
+                }
+            };
+            tokio::join!(collect(), fill).0.ok(200)
+        };
+        let batch = tokio::join!(collect(), again).1;
+        let kinds: Vec<_> = batch["items"].as_array().unwrap().iter().map(|it| &it["key_values"]["kind"]).collect();
+        assert_eq!(kinds, ["tea"; 3]);
+    }
+}
+
+#[tokio::test]
+async fn failure_208_a_read_that_waits_ends_only_with_a_revocation() {
+    let guarded = shop(false).await;
+    let (server, team) = (&guarded.server, Identity::with(&guarded, &["a"]).await);
+    for (after, status) in [(&["a", "b"][..], 200), (&["b"][..], 503)] {
+        enqueue(&guarded, &["a"]).await;
+        let taken = server.post("/v1/queues/q/dequeue", &json!({})).await.ok(200)["items"][0].take();
+        let item = format!("/v1/queues/q/items/{}", taken["item"].as_str().unwrap());
+        let change = async {
+            let metrics = async || server.call_as(&guarded.admin, Method::GET, "/metrics", &Value::Null).await.bytes;
+            until("http_long_polls 1", async || String::from_utf8_lossy(&metrics().await).into_owned()).await;
+            team.grant(after).await;
+            server.post(&format!("{item}/ack"), &json!({"lease_token": taken["lease_token"]})).await.ok(200);
+        };
+        let path = format!("{item}/result?wait_ms=60000");
+        let (waited, ()) = tokio::join!(server.call_as(&team.token, Method::GET, &path, &Value::Null), change);
+        assert_eq!(waited.status, status, "{}", waited.json());
+    }
+}
