@@ -3,6 +3,7 @@
 //!
 //! `WILLOW_SEEDS=0..1000` chooses the seeds. A seed fixes the choices of the clients, but not the timing of the server.
 
+mod changing_grants;
 mod deployments;
 mod jobs;
 mod known_bugs;

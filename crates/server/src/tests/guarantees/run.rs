@@ -65,6 +65,8 @@ pub(super) struct Run {
     pub(super) deployments: Deployments,
     /// The tokens whose grants cover nothing of the workload.
     pub(super) outsiders: Vec<String>,
+    /// The token of an identity whose grants cover the whole workload, in one way or another.
+    pub(super) team: String,
     /// The calls that have succeeded.
     pub(super) history: Vec<(String, Value)>,
     numbers: u64,
@@ -121,6 +123,7 @@ impl Run {
             holdings,
             deployments,
             outsiders,
+            team: String::new(),
             history,
             numbers,
         };
@@ -131,6 +134,7 @@ impl Run {
         }
         run.create_rules().await;
         run.add_outsiders().await;
+        run.team = run.guarded.add("team", json!({"allow": ["reader"]})).await;
         // The period is coprime to the number of placements.
         run.deploy_first(seed.is_multiple_of(11)).await;
         run.produce().await;
@@ -186,7 +190,8 @@ impl Run {
         let (method, path) = parse(call);
         let is_read = table::find(&method, &format!("/v1/{path}")).expect(call).effect.is_read();
         let id = (!is_read && path != "calls" && body["request_id"].is_null()).then(|| self.next_number().to_string());
-        let space = if path.starts_with("spaces") { String::new() } else { format!("spaces/{}/", self.space()) };
+        let is_in_no_space = path.starts_with("spaces") || path.starts_with("access");
+        let space = if is_in_no_space { String::new() } else { format!("spaces/{}/", self.space()) };
         let (path, body) = (format!("/v1/{space}{path}"), with_parsed_query(body.clone()).to_string());
         let authorization = format!("Bearer {}", token.unwrap_or(&self.guarded.admin));
         let (addr, clock, began) = (self.guarded.server.addr, Arc::clone(&self.guarded.server.clock), Instant::now());
@@ -222,9 +227,12 @@ impl Run {
         answer
     }
 
-    /// A call of the administrator.
+    /// A call of the administrator, or of a team that may do the same.
     pub(super) async fn call(&mut self, call: &str, body: Value) -> Answer {
-        let answer = self.call_as(None, call, &body).await;
+        let answer = match self.is_for_team(call) {
+            true => self.call_while_grants_change(call, &body).await,
+            false => self.call_as(None, call, &body).await,
+        };
         self.history.extend(answer.is_ok().then(|| (call.to_owned(), body)));
         answer
     }
