@@ -252,6 +252,8 @@ impl App {
         };
         tokio::select! {
             biased;
+            // A group that the revocation has not reached yet may still grant something. That is taken back.
+            failure = self.revocation(&caller.principal) => Err(failure),
             answer = answer => answer.ok_or_else(still_waiting)?.map_err(|error| self.failure(error, caller)),
             () = self.stopping.cancelled() => Err(shutting_down()),
         }
@@ -302,28 +304,25 @@ impl App {
         principal: &Principal,
         read: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let Principal::Identity(identity) = principal else { return read.await };
-        let revoked = async {
-            let mut known = Arc::clone(identity);
-            while let Some(new) = self.backend.node().changed_rights(&known).await.filter(|it| it.right == known.right)
-            {
-                known = new;
-            }
-        };
         let confirmed = async {
             let reply = read.await?;
             self.check_reader(principal, Consistency::Linearizable).await.map(|()| reply)
         };
         tokio::select! {
             biased;
-            () = revoked => Err(refusal::problem(Refusal::RightsChanged).into()),
+            failure = self.revocation(principal) => Err(failure),
             reply = confirmed => reply,
         }
     }
 
+    /// Waits until this node knows that a caller has lost rights.
+    async fn revocation(&self, principal: &Principal) -> Failure {
+        self.backend.node().await_directory(|directory| principal.has_lost_rights(directory)).await;
+        refusal::problem(Refusal::RightsChanged).into()
+    }
+
     pub(crate) fn has_lost_rights(&self, principal: &Principal) -> bool {
-        let Principal::Identity(known) = principal else { return false };
-        self.backend.directory().current(known).is_none_or(|identity| identity.right != known.right)
+        principal.has_lost_rights(&self.backend.directory())
     }
 
     /// Reads a space, and returns the reply. A long read takes several steps. In between, others can change the machine,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Value, is_reserved, limits, reserved};
 use willow_query::{Filter, Op};
 
-use super::{Permission, PermissionSet, Role, identity::GRANTS};
+use super::{Permission, PermissionSet, Role};
 use crate::space_list;
 
 /// Most keys that a grant may test.
@@ -214,7 +214,7 @@ impl Grant {
     fn is_split_among(&self, permission: Permission, grants: &[Self]) -> bool {
         // A set of grants has a bit for each.
         let those = |fits: &dyn Fn(&Self) -> bool| {
-            grants.iter().take(GRANTS).fold(0_u64, |bits, grant| bits << 1 | u64::from(fits(grant)))
+            grants.iter().take(u64::BITS as usize).fold(0_u64, |bits, grant| bits << 1 | u64::from(fits(grant)))
         };
         let by_names = |names: fn(&Self) -> &[Box<str>], has: fn(&Self, &str) -> bool| match names(self) {
             [] => BTreeSet::from([those(&|grant| names(grant).is_empty())]),

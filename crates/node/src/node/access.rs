@@ -96,13 +96,12 @@ impl Node {
         })
     }
 
-    /// Waits until an identity has lost rights or has other grants. Returns it as it is then, or `None` if it was deleted.
-    pub async fn changed_rights(&self, known: &Identity) -> Option<Arc<Identity>> {
+    /// Waits until [`Node::directory`] meets a condition.
+    pub async fn await_directory(&self, is_awaited: impl Fn(&Directory) -> bool) {
         loop {
             let changed = self.inner.directory_changed.notified();
-            let current = Arc::clone(self.directory().current(known)?);
-            if current.right != known.right || current.grants_changed_ms != known.grants_changed_ms {
-                return Some(current);
+            if is_awaited(&self.directory()) {
+                return;
             }
             changed.await;
         }

@@ -37,6 +37,15 @@ impl Principal {
         if let Self::Identity(identity) = self { Some(identity.right) } else { None }
     }
 
+    /// Whether it has lost rights since it was identified. A caller without credentials loses them when access control is enabled.
+    pub(crate) fn has_lost_rights(&self, directory: &willow_core::access::Directory) -> bool {
+        match self {
+            Self::Anonymous => false,
+            Self::Unrestricted => directory.is_on,
+            Self::Identity(known) => directory.current(known).is_none_or(|identity| identity.right != known.right),
+        }
+    }
+
     /// Differs after every change of what it may do.
     pub(crate) fn grants_version(&self) -> Option<(Right, u64)> {
         if let Self::Identity(identity) = self { Some((identity.right, identity.grants_changed_ms)) } else { None }

@@ -1,10 +1,10 @@
 //! Proposes for a caller who may see only some of the resources, and whose grants may change between two attempts or during a wait.
 
-use std::{future::pending, sync::Arc};
+use std::future::pending;
 
 use willow_core::{
     Command, Outcome, Refusal,
-    access::{Permission, Scope},
+    access::{Directory, Identity, Permission, Scope},
     command::{request::Fingerprint, targets::HiddenTargets},
     limiter::Selector,
     queue,
@@ -46,14 +46,14 @@ impl InSpace {
     /// Returns when the caller may take other items from this queue than it could when its request began.
     async fn scope_changes(&self, queue: Option<&Selector>) {
         let (Some(queue), Principal::Identity(identity)) = (queue, &self.principal) else { return pending().await };
-        let (mut known, condition) = (Arc::clone(identity), self.scope.of_queue(queue).condition());
-        while let Some(changed) = self.backend.node().changed_rights(&known).await {
-            let scope = Scope::of(&changed.grants, Permission::ItemsTake, Some(self.space_name()));
-            if scope.of_queue(queue).condition() != condition {
-                return;
-            }
-            known = changed;
-        }
+        let condition = |it: &Identity| {
+            Scope::of(&it.grants, Permission::ItemsTake, Some(self.space_name())).of_queue(queue).condition()
+        };
+        let has_changed = |directory: &Directory| {
+            let changed = directory.current(identity).filter(|it| it.grants_changed_ms != identity.grants_changed_ms);
+            changed.is_some_and(|changed| condition(changed) != condition(identity))
+        };
+        self.backend.node().await_directory(has_changed).await;
     }
 
     /// A replayed response may have items that the caller has lost the right to. They return when their leases expire.

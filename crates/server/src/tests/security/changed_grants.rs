@@ -4,8 +4,12 @@ use http::Method;
 use serde_json::{Value, json};
 use willow_api::{ErrorCode, QueryInput};
 
-use super::{access::Guarded, login::until, retries::shop};
-use crate::tests::harness::Reply;
+use super::{
+    access::{Guarded, IDENTITIES},
+    login::until,
+    retries::shop,
+};
+use crate::tests::harness::{Harness, Reply};
 
 /// The tenants of an identity. None stands for all.
 type Tenants = &'static [&'static str];
@@ -213,4 +217,20 @@ async fn failure_208_a_read_that_waits_ends_only_with_a_revocation() {
         let (waited, ()) = tokio::join!(server.call_as(&team.token, Method::GET, &path, &Value::Null), change);
         assert_eq!(waited.status, status, "{}", waited.json());
     }
+}
+
+#[tokio::test]
+async fn waits_without_credentials_end_when_access_control_is_enabled() {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "q"})).await.ok(201);
+    let added = server.post("/v1/queues/q/items", &json!({"key_values": {"tenant": "a"}})).await.ok(201);
+    let result = format!("/v1/queues/q/items/{}/result?wait_ms=60000", added["item"].as_str().unwrap());
+    let dequeue = json!({"query": tenant_query("= \"b\""), "wait_ms": 300_000});
+    let enable = async {
+        server.metric_is("willow_http_long_polls", 2).await;
+        server.post(IDENTITIES, &json!({"name": "root", "grants": [{"allow": ["admin"]}]})).await.ok(201);
+    };
+    let (taken, read, ()) = tokio::join!(server.post("/v1/queues/q/dequeue", &dequeue), server.get(&result), enable);
+    taken.problem(ErrorCode::RightsChanged);
+    read.problem(ErrorCode::RightsChanged);
 }
