@@ -328,6 +328,8 @@ pub enum Bug {
     RetryNarrowedAnew,
     /// A restarted node goes by its stored identities if it has not caught up within a second.
     StoredRightsAfterTimeout,
+    /// A node that was paused goes by its old identities until the leader's next message.
+    PausedNodeTrustsRights,
 }
 
 impl Bug {

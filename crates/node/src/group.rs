@@ -358,9 +358,14 @@ impl Group {
     pub(crate) fn note_leader_contact(&self) {
         let now_ms = self.clock.monotonic_ms();
         if now_ms.saturating_sub(self.last_leader_contact_ms.load(Ordering::Relaxed)) > self.recent_ms() {
-            self.contacts.fetch_add(1, Ordering::SeqCst);
+            self.begin_contact();
         }
         self.last_leader_contact_ms.store(now_ms, Ordering::SeqCst);
+    }
+
+    /// See [`Group::contacts`].
+    pub(crate) fn begin_contact(&self) {
+        self.contacts.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Counts the periods of contact with a leader, from 1 at the start. Before each, this node may have missed entries.

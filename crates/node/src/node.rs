@@ -95,6 +95,9 @@ pub use self::scrub::{NodeScrub, ScrubStatus};
 use self::sleeping::IdleGroups;
 use self::survey::Surveys;
 
+/// How often a node checks the contact to its leader or its majority, in ms.
+const CONTACT_MS: u64 = 250;
+
 /// How long a node may take to send its report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a leader may take to hand over the leadership, in ms.
@@ -129,6 +132,8 @@ struct Inner {
     space_groups: RwLock<BTreeMap<SpaceNumber, GroupId>>,
     /// Who may do what. From the catalogue.
     directory: RwLock<Arc<Directory>>,
+    /// When the tasks of this node last ran, by the monotonic clock.
+    awake_ms: std::sync::atomic::AtomicU64,
     /// Notifies all its waiters when the directory is replaced.
     directory_changed: Notify,
     /// The last [contact](Group::contacts) with the catalogue in which the directory has caught up. 0 if it is still the stored one.

@@ -55,7 +55,8 @@ const CONCURRENT_PROVIDER_CALLS: usize = 16;
 /// Where the response to a request comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// It is public, or [about this node](is_about_this_node).
+    Public,
+    /// See [`is_about_this_node`].
     ThisNode,
     /// It needs no leader, like a stale read.
     Replica,
@@ -295,7 +296,8 @@ impl App {
         {
             return Err(refusal::unavailable(&why).into());
         }
-        if self.has_lost_rights(principal) { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
+        let is_outdated = principal.is_outdated(&self.backend.directory());
+        if is_outdated { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
     }
 
     /// Runs a read that waits. Like the wait of a command, it is aborted if its caller loses rights meanwhile.
@@ -355,15 +357,22 @@ impl App {
 
     /// Waits for the changes of identities that this node has missed. Refuses the request if it cannot be served without them.
     pub(crate) async fn catch_up_on_rights(&self, source: Source) -> Result<(), Failure> {
-        // A node that is out of service refuses all other requests later, and says why.
-        if source == Source::ThisNode || self.backend.outage().is_some() {
-            let _unless_late = tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory()).await;
+        // A node that is out of service refuses most requests later, and says why.
+        let source = if self.backend.outage().is_some() { Source::Public } else { source };
+        let may_go_on = match source {
+            Source::Public | Source::ThisNode => {
+                let _unless_late = tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory()).await;
+                source == Source::Public || !self.backend.node().lacks_directory()
+            }
+            Source::Replica | Source::Leader => {
+                self.backend.catch_up_on_rights(source == Source::Replica).await.is_ok()
+            }
+        };
+        if may_go_on {
             return Ok(());
         }
-        self.backend.catch_up_on_rights(source == Source::Replica).await.map_err(|_| {
-            let why = if let Health::ReadOnly(why) = self.backend.health() { why } else { Unavailable::NoLeader };
-            refusal::unavailable(&why).into()
-        })
+        let why = if let Health::ReadOnly(why) = self.backend.health() { why } else { Unavailable::NoLeader };
+        Err(refusal::unavailable(&why).into())
     }
 
     /// Refuses a read if this node cannot know whether its caller still has its rights. A write needs no such check, because its group
@@ -372,10 +381,11 @@ impl App {
         match (principal, consistency) {
             (Principal::Identity(_), Consistency::Stale) => self.check_contact(),
             (Principal::Identity(identity), Consistency::Linearizable) if !self.backend.has_new_directory() => {
-                let by_catalogue = self.backend.refresh_directory().map_ok(|()| self.has_lost_rights(principal));
+                let by_catalogue =
+                    self.backend.refresh_directory().map_ok(|()| principal.is_outdated(&self.backend.directory()));
                 let asked = [by_catalogue.boxed(), self.backend.is_fenced(identity.right)];
-                let (has_lost_rights, _) = select_ok(asked).await.map_err(refusal::read_error)?;
-                if has_lost_rights { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
+                let (is_outdated, _) = select_ok(asked).await.map_err(refusal::read_error)?;
+                if is_outdated { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
             }
             _ => Ok(()),
         }

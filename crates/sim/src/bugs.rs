@@ -177,6 +177,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::RetryFollowsNewGrants
         | Bug::RetryNarrowedAnew
         | Bug::StoredRightsAfterTimeout
+        | Bug::PausedNodeTrustsRights
         | Bug::ContactConfirmsRights
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes

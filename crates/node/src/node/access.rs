@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use willow_core::access::{self, Directory, Identity, Right};
-use willow_core::catalogue::GroupState;
+use willow_core::catalogue::{GroupState, NodeState};
 use willow_core::{Command, LogVersion, Outcome, RequestId, SpaceNumber, machine};
 use willow_model::bugs::{self, Bug};
 
@@ -15,9 +15,11 @@ use super::{Inner, Node};
 use crate::group::Group;
 use crate::group::destination::Destination;
 use crate::group::leader::LEADER_TIMEOUT_MS;
+use crate::net::transport::Lane;
+use crate::net::wire::Call;
 use crate::runtime::tasks::timeout;
 use crate::write::caller::Caller;
-use crate::{GroupId, ProposeError, ReadError};
+use crate::{GroupId, NodeId, ProposeError, ReadError};
 
 /// The pause between two looks at the version of a new log, in ms.
 const VERSION_PAUSE_MS: u64 = 20;
@@ -25,6 +27,8 @@ const VERSION_PAUSE_MS: u64 = 20;
 const FENCE_TIMEOUT_MS: u64 = 2_000;
 /// How long a node tries to catch up on identities before it decides whether it can do without, in ms.
 const CATCH_UP_MS: u64 = 1_000;
+/// A node whose tasks have not run for so long may have missed a change of identities, in ms. A change waits as long for a silent node.
+const PAUSE_MS: u64 = 3 * super::CONTACT_MS;
 /// How often a node tells the catalogue which tokens were used, in ms.
 pub(super) const NOTE_USES_MS: u64 = 3_000;
 /// Identities that are read at a time. Meanwhile, no entry is applied.
@@ -68,10 +72,17 @@ impl Node {
         self.inner.catalogue.has_contact() && !self.is_directory_behind()
     }
 
-    /// Whether this node has started or has regained contact, and has not caught up on identities since.
+    /// Whether this node has started, was paused or has regained contact, and has not caught up on identities since.
     #[must_use]
     pub fn is_directory_behind(&self) -> bool {
         self.inner.is_directory_behind()
+    }
+
+    /// Whether this node has not even caught up to its own entry into the cluster. It cannot know whether access control is on.
+    #[must_use]
+    pub fn lacks_directory(&self) -> bool {
+        let inner = &self.inner;
+        self.is_directory_behind() && !self.directory().is_on && inner.records().iter().all(|it| it.node != inner.id.0)
     }
 
     /// Waits until a node whose directory is behind may identify the caller of a request. It goes on with what it knows only if the
@@ -86,9 +97,8 @@ impl Node {
             if matches!(timeout(inner.tasks.as_ref(), limit, self.refresh_directory()).await, Some(Ok(()))) {
                 return Ok(());
             }
-            // Before a node has its own entry, it cannot even know whether access control was ever enabled.
-            let is_member = || inner.records().iter().any(|record| record.node == inner.id.0);
-            let knows_enough = inner.directory_contact.load(Ordering::SeqCst) > 0 || is_stale_read && is_member();
+            let knows_enough =
+                inner.directory_contact.load(Ordering::SeqCst) > 0 || is_stale_read && !self.lacks_directory();
             if knows_enough && !inner.catalogue.has_contact() || bugs::is_on(Bug::StoredRightsAfterTimeout) {
                 return Ok(());
             }
@@ -124,7 +134,7 @@ impl Node {
     }
 
     /// Changes who may do what. When this returns, this node and a majority of all nodes know the change. The others learn of
-    /// it at the same time, if they can be reached.
+    /// it at the same time, or catch up before they trust their identities again.
     ///
     /// `by` is the identity that does this, if access control is on.
     ///
@@ -149,6 +159,7 @@ impl Node {
             inner.catalogue.propose(next.into(), None, Caller::default()).await?.outcome().await?;
             let unread = |error: ReadError| ProposeError::OutcomeUnknown { reason: error.to_string() };
             self.refresh_directory().await.map_err(unread)?;
+            inner.outwait_silent_nodes().await;
             let mut pending = inner.fence_people(&self.directory().people_who_lost_rights(&before)).await;
             let Outcome::Identity(identity) = changed else {
                 return Ok(AccessChanged { identity: None, pending: pending.into_iter().collect() });
@@ -262,8 +273,31 @@ impl Inner {
         }
     }
 
+    fn was_paused(&self) -> bool {
+        let silent_ms = self.catalogue.clock.monotonic_ms().saturating_sub(self.awake_ms.load(Ordering::SeqCst));
+        silent_ms >= PAUSE_MS && !bugs::is_on(Bug::PausedNodeTrustsRights)
+    }
+
+    /// Notes that this node runs. After a pause, requests may be served before the leader's next message.
+    pub(super) fn note_awake(&self) {
+        if self.was_paused() {
+            self.catalogue.begin_contact();
+        }
+        self.awake_ms.store(self.catalogue.clock.monotonic_ms(), Ordering::SeqCst);
+    }
+
+    /// Waits until each other node has answered, is down, or has been silent for so long that it will not trust its directory.
+    async fn outwait_silent_nodes(&self) {
+        let others = self.records().into_iter().filter(|it| it.state != NodeState::Removed && it.node != self.id.0);
+        let ping = |node| {
+            let limit = Duration::from_millis(PAUSE_MS);
+            self.peers.call_within(limit, node, GroupId::CATALOGUE, Lane::Urgent, Call::Ping)
+        };
+        join_all(others.map(|record| ping(NodeId(record.node)))).await;
+    }
+
     fn is_directory_behind(&self) -> bool {
-        self.directory_contact.load(Ordering::SeqCst) < self.catalogue.contacts()
+        (self.was_paused() || self.directory_contact.load(Ordering::SeqCst) < self.catalogue.contacts())
             && !self.catalogue.leader.is_this_node_alone()
             && !bugs::is_on(Bug::ContactConfirmsRights)
     }

@@ -29,8 +29,6 @@ use crate::raft::MemberChange;
 use crate::runtime::tasks::{blocking, timeout};
 use crate::{GroupId, NodeId, ProposeError};
 
-/// How often a node checks the contact to its leader or its majority, in ms.
-const CONTACT_MS: u64 = 250;
 /// How often a node looks whether its wall clock was corrected, in ms.
 const NOTE_CLOCKS_MS: u64 = 1000;
 /// How often a leader compares the members of its group with the catalogue, in ms.
@@ -65,7 +63,7 @@ impl Inner {
                 node.halt(evidence).await;
             }
         })));
-        self.every(CONTACT_MS, |node| Box::pin(async move { node.check_contact() }));
+        self.every(super::CONTACT_MS, |node| Box::pin(async move { node.check_contact() }));
         self.every(REPAIR_MS, |node| Box::pin(async move { node.follow_own_repair().await }));
         self.every(REPAIR_MS, |node| Box::pin(async move { node.repair_members().await }));
         self.every(DIGEST_CHECK_MS, |node| Box::pin(async move { node.compare_digests().await }));
@@ -176,6 +174,7 @@ impl Inner {
     }
 
     fn check_contact(&self) {
+        self.note_awake();
         for group in self.groups() {
             group.check_contact();
             group.check_progress();

@@ -86,6 +86,7 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         directory: RwLock::default(),
         directory_changed: tokio::sync::Notify::new(),
         directory_contact: 0.into(),
+        awake_ms: 0.into(),
         moves_wanted: Arc::default(),
         groups_changed: Arc::default(),
         loads: LoadSamples::default(),

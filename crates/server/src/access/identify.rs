@@ -40,8 +40,7 @@ pub(crate) fn identify(
     let Some(outage) = app.backend.outage() else {
         return look_up(app, headers, certificate).map_err(|unknown| {
             // The token may be newer than what this node knows.
-            let may_be_new =
-                unknown.keys_url.is_none() && token(headers).is_some() && app.backend.is_directory_behind();
+            let may_be_new = unknown.keys_url.is_none() && token(headers).is_some() && !app.backend.has_new_directory();
             if may_be_new { Failure::from(refusal::unavailable(&Unavailable::NoLeader)).into() } else { unknown }
         });
     };

@@ -135,7 +135,8 @@ impl Admit {
         {
             return Admitted::refused(failure, running);
         }
-        let needs_rights = || is_counted || access::token(request.headers()).is_some();
+        let needs_rights =
+            || is_counted || request.uri().path() == METRICS || access::token(request.headers()).is_some();
         if !renewed.directory && self.app.backend.is_directory_behind() && needs_rights() {
             return self.admit_after_renewal(routed, running, None);
         }
@@ -261,7 +262,7 @@ impl Admit {
             };
             let renewed = tokio::select! {
                 renewed = renewal => renewed,
-                () = admit.app.stopping.cancelled() => Err(shutting_down()),
+                () = admit.app.stopping.cancelled() => Ok(()),
             };
             running.slot = None;
             if let Err(failure) = renewed {
@@ -273,10 +274,12 @@ impl Admit {
 }
 
 fn source_of(Routed { request, endpoint, .. }: &Routed) -> Source {
-    let Some(endpoint) = endpoint else { return Source::ThisNode };
+    let Some(endpoint) = endpoint else {
+        return if request.uri().path() == METRICS { Source::ThisNode } else { Source::Public };
+    };
     let is_stale = || request.uri().query().is_some_and(|it| it.split('&').any(|pair| pair == "consistency=stale"));
     match endpoint.signature.callers {
-        Callers::Public => Source::ThisNode,
+        Callers::Public => Source::Public,
         Callers::With(permission) if is_about_this_node(permission) => Source::ThisNode,
         // The backups are not in the cluster, and are needed most when that has no leader.
         _ if endpoint.path.starts_with("/v1/cluster/backups") => Source::Replica,

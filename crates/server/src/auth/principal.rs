@@ -5,7 +5,7 @@ use std::{cell::LazyCell, sync::Arc};
 use willow_api::{ErrorCode, Problem};
 use willow_core::{
     Command,
-    access::{Identity, Permission, Right, Scope},
+    access::{Directory, Identity, Permission, Right, Scope},
 };
 
 use crate::reply::Failure;
@@ -38,12 +38,20 @@ impl Principal {
     }
 
     /// Whether it has lost rights since it was identified. A caller without credentials loses them when access control is enabled.
-    pub(crate) fn has_lost_rights(&self, directory: &willow_core::access::Directory) -> bool {
+    pub(crate) fn has_lost_rights(&self, directory: &Directory) -> bool {
         match self {
             Self::Anonymous => false,
             Self::Unrestricted => directory.is_on,
             Self::Identity(known) => directory.current(known).is_none_or(|identity| identity.right != known.right),
         }
+    }
+
+    /// Whether it has lost rights or got other grants since it was identified.
+    pub(crate) fn is_outdated(&self, directory: &Directory) -> bool {
+        let Self::Identity(known) = self else { return self.has_lost_rights(directory) };
+        directory
+            .current(known)
+            .is_none_or(|it| it.right != known.right || it.grants_changed_ms != known.grants_changed_ms)
     }
 
     /// Differs after every change of what it may do.

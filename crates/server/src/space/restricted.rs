@@ -11,7 +11,12 @@ use willow_core::{
 };
 
 use super::{InSpace, Proposal, erased::ErasedOperation};
-use crate::{auth::Principal, backend::BoxFuture, caller::Caller, convert::refusal};
+use crate::{
+    auth::Principal,
+    backend::BoxFuture,
+    caller::{Caller, Receipts},
+    convert::refusal,
+};
 
 impl InSpace {
     pub(super) fn propose_restricted<'a>(
@@ -28,6 +33,8 @@ impl InSpace {
             let hidden = self.hidden_among(command.targets()).await?;
             let caller = Caller { hidden: HiddenTargets::new(&hidden), as_sent, ..caller };
             let (queue, may_wait) = (dequeued_from(&command).cloned(), command.may_wait());
+            let (receipts, own) = (caller.receipts.clone(), queue.as_ref().map(|_| Receipts::default()));
+            let caller = Caller { receipts: own.clone().unwrap_or_else(|| receipts.clone()), ..caller };
             let proposed = tokio::select! {
                 biased;
                 proposed = self.propose_command(command, caller) => proposed,
@@ -36,10 +43,17 @@ impl InSpace {
                     Err(refusal::problem(Refusal::RightsChanged).into())
                 }
             };
-            match proposed {
-                Ok(outcome) => Ok(self.without_hidden_items(outcome, queue.as_ref())),
-                Err(failure) => Err(self.without_hidden(failure, &hidden).await?),
+            let mut outcome = match proposed {
+                Ok(outcome) => outcome,
+                Err(failure) => return Err(self.without_hidden(failure, &hidden).await?),
+            };
+            // Without its receipt, a delivery is taken back, unless an earlier attempt has received it.
+            if let Some((queue, own)) = queue.zip(own)
+                && !self.hide_items(&mut outcome, &queue)
+            {
+                own.take().into_iter().for_each(|receipt| receipts.add(receipt));
             }
+            Ok(outcome)
         })
     }
 
@@ -56,17 +70,17 @@ impl InSpace {
         self.backend.node().await_directory(has_changed).await;
     }
 
-    /// A replayed response may have items that the caller has lost the right to. They return when their leases expire.
-    fn without_hidden_items(&self, mut outcome: Outcome, queue: Option<&Selector>) -> Outcome {
-        if let Some(queue) = queue
-            && let Outcome::Queue(
-                queue::Outcome::Dequeued(items) | queue::Outcome::Settled(queue::SettleReply { next: items, .. }),
-            ) = &mut outcome
-        {
-            let scope = self.scope.of_queue(queue);
-            items.retain(|item| scope.contains(&item.key_values));
-        }
-        outcome
+    /// Removes the items of a replayed response that the caller has lost the right to. Returns whether those were all.
+    fn hide_items(&self, outcome: &mut Outcome, queue: &Selector) -> bool {
+        let Outcome::Queue(
+            queue::Outcome::Dequeued(items) | queue::Outcome::Settled(queue::SettleReply { next: items, .. }),
+        ) = outcome
+        else {
+            return false;
+        };
+        let (scope, had_items) = (self.scope.of_queue(queue), !items.is_empty());
+        items.retain(|item| scope.contains(&item.key_values));
+        had_items && items.is_empty()
     }
 }
 

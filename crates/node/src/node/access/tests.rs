@@ -118,3 +118,20 @@ fn failure_206_a_restarted_node_serves_only_stale_reads_until_it_has_caught_up()
         is_refused && node.directory().is_on
     });
 }
+
+#[test]
+fn failure_209_a_node_that_was_paused_catches_up_before_it_trusts_its_identities() {
+    catches(&[Bug::PausedNodeTrustsRights], || async {
+        let cluster = Cluster::of(3).await;
+        sleep_ms(2_000).await;
+        let node = cluster.node(3);
+        assert!(node.has_new_directory());
+        // This is what a request finds that is served before any other task.
+        node.inner.awake_ms.fetch_sub(PAUSE_MS, Ordering::SeqCst);
+        let is_behind_at_once = node.is_directory_behind();
+        node.inner.note_awake();
+        let stays_behind = node.is_directory_behind();
+        node.catch_up_on_rights(false).await.unwrap();
+        is_behind_at_once && stays_behind && node.has_new_directory()
+    });
+}
