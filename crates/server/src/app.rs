@@ -262,7 +262,7 @@ impl App {
 
     fn failure(&self, error: ProposeError, caller: &Caller) -> Failure {
         match error {
-            // The response says why, and the next call is decided by the new rights.
+            // A log before version 23 does not say why.
             ProposeError::Refused(Refusal::WaitCancelled) if self.has_lost_rights(&caller.principal) => {
                 refusal::problem(Refusal::RightsChanged).into()
             }

@@ -135,9 +135,9 @@ impl Locker {
     }
 
     /// Cancels a wait. Does nothing if it is not a waiter of the Locker.
-    pub(crate) fn cancel_wait(&mut self, waiter: WaiterId, cx: &mut Context) {
+    pub(crate) fn cancel_wait(&mut self, waiter: WaiterId, why: &Refusal, cx: &mut Context) {
         if let Some(slot) = self.waiters.slot(&waiter) {
-            let changes = self.give_up(slot, Refusal::WaitCancelled, cx);
+            let changes = self.give_up(slot, why.clone(), cx);
             self.serve(changes, cx);
         }
     }

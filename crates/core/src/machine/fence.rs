@@ -3,7 +3,7 @@
 use willow_model::bugs::{self, Bug};
 
 use crate::{
-    Machine, Outcome, Reply, Space, SpaceNumber,
+    Feature, Machine, Outcome, Refusal, Reply, Space, SpaceNumber,
     access::identity::{IdentityNumber, Right},
 };
 
@@ -42,8 +42,10 @@ impl Space {
     /// Ends waits of an identity, but at most this many. Returns their number.
     fn end_waits_of(&mut self, identity: IdentityNumber, most: usize) -> usize {
         let waits: Vec<_> = self.dedup.waits_of(identity).take(most).collect();
+        // A wait may have been started or retried with the new rights before the fence arrived. Its caller must try again.
+        let may_retry = self.cx.has(Feature::AddedGrants);
         for waiter in &waits {
-            self.end_wait(*waiter);
+            self.refuse_wait(*waiter, if may_retry { Refusal::RightsChanged } else { Refusal::WaitCancelled });
             self.follow_up();
         }
         waits.len()

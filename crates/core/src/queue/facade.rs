@@ -246,8 +246,8 @@ impl Queues {
         resume::end_due_pause(self, slot, limiter, cx)
     }
 
-    pub(crate) fn cancel_result_wait(&mut self, waiter: WaiterId, cx: &mut Context) {
-        await_result::cancel_result_wait(&mut self.result_waits, waiter, cx)
+    pub(crate) fn cancel_result_wait(&mut self, waiter: WaiterId, why: &Refusal, cx: &mut Context) {
+        await_result::cancel_result_wait(&mut self.result_waits, waiter, why, cx)
     }
 
     pub(crate) fn result_wait_expired(&mut self, slot: Slot<ResultWait>, cx: &mut Context) {

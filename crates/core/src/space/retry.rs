@@ -139,10 +139,14 @@ impl Space {
     }
 
     pub(crate) fn end_wait(&mut self, waiter: WaiterId) {
-        self.locker.cancel_wait(waiter, &mut self.cx);
-        self.limiter.cancel_wait(waiter, &mut self.cx);
-        self.queues.cancel_result_wait(waiter, &mut self.cx);
-        self.queues.end_wait(waiter, Err(Refusal::WaitCancelled), &mut self.cx);
+        self.refuse_wait(waiter, Refusal::WaitCancelled);
+    }
+
+    pub(crate) fn refuse_wait(&mut self, waiter: WaiterId, why: Refusal) {
+        self.locker.cancel_wait(waiter, &why, &mut self.cx);
+        self.limiter.cancel_wait(waiter, &why, &mut self.cx);
+        self.queues.cancel_result_wait(waiter, &why, &mut self.cx);
+        self.queues.end_wait(waiter, Err(why), &mut self.cx);
     }
 
     /// Undoes a grant whose answer reached no client. Skips everything that has already ended.

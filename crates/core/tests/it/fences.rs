@@ -50,7 +50,7 @@ fn failure_24_waits_end_and_later_commands_are_refused() {
         Effect::Resolve { waiter, reply } => Some((*waiter, reply.clone())),
         Effect::Audit(_) | Effect::StorePayload(..) | Effect::DeadLettersDiscarded { .. } => None,
     });
-    assert_eq!(ended.collect::<Vec<_>>(), [(waiter, Err(Refusal::WaitCancelled))]);
+    assert_eq!(ended.collect::<Vec<_>>(), [(waiter, Err(Refusal::RightsChanged))]);
     assert_eq!(machine.missing_fences([new].into_iter()), []);
     assert_ne!(waiter, of_other);
 
@@ -59,6 +59,16 @@ fn failure_24_waits_end_and_later_commands_are_refused() {
     // The same entry again, from a leader that did not know of it.
     fence(&mut machine, OLD).0.unwrap();
     assert_eq!(apply(&mut machine, 6, OLD, acquire(0)).0, Err(Refusal::RightsChanged));
+}
+
+#[test]
+fn failure_211_a_wait_with_the_new_rights_that_precedes_the_fence_can_be_retried() {
+    let mut machine = Machine::new(LogVersion::NEWEST);
+    let new = Right { epoch: 1, ..OLD };
+    assert!(matches!(apply(&mut machine, 1, OLD, acquire(0)).0, Ok(Outcome::Lock(_))));
+    let Ok(Outcome::Waiting(waiter)) = apply(&mut machine, 2, new, acquire(9000)).0 else { panic!("it must wait") };
+    assert_eq!(fence(&mut machine, new).1, [Effect::Resolve { waiter, reply: Err(Refusal::RightsChanged) }]);
+    assert!(matches!(apply(&mut machine, 2, new, acquire(9000)).0, Ok(Outcome::Waiting(_))));
 }
 
 #[test]

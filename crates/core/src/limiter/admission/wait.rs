@@ -448,13 +448,13 @@ impl Limiter {
     }
 
     /// Cancels a wait. Does nothing if it is not a waiter of the Limiter.
-    pub(crate) fn cancel_wait(&mut self, waiter: WaiterId, cx: &mut Context) {
-        if self.forget_caller(waiter, cx) {
+    pub(crate) fn cancel_wait(&mut self, waiter: WaiterId, why: &Refusal, cx: &mut Context) {
+        if self.forget_caller(waiter, why, cx) {
             return;
         }
         if let Some(slot) = self.waiters.slot(&waiter) {
             self.leave_lines(slot);
-            self.end_wait(slot, Err(Refusal::WaitCancelled), cx);
+            self.end_wait(slot, Err(why.clone()), cx);
             self.serve_due(Vec::new(), cx);
         }
     }

@@ -204,9 +204,9 @@ impl Limiter {
     }
 
     /// Forgets a caller that waits for a change. The change continues. False if it is not such a caller.
-    pub(in crate::limiter) fn forget_caller(&mut self, caller: WaiterId, cx: &mut Context) -> bool {
+    pub(in crate::limiter) fn forget_caller(&mut self, caller: WaiterId, why: &Refusal, cx: &mut Context) -> bool {
         let Some(limit) = self.change_callers.get(&caller).copied() else { return false };
-        self.answer_caller(limit, Err(Refusal::WaitCancelled), cx);
+        self.answer_caller(limit, Err(why.clone()), cx);
         true
     }
 

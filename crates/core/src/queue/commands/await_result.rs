@@ -66,11 +66,16 @@ pub(in crate::queue) fn link_result_wait(result_waits: &Table<ResultWait>, slot:
 }
 
 /// Does nothing if this is not a wait for a result.
-pub(in crate::queue) fn cancel_result_wait(result_waits: &mut Table<ResultWait>, waiter: WaiterId, cx: &mut Context) {
+pub(in crate::queue) fn cancel_result_wait(
+    result_waits: &mut Table<ResultWait>,
+    waiter: WaiterId,
+    why: &Refusal,
+    cx: &mut Context,
+) {
     let Some(slot) = result_waits.slot(&waiter) else { return };
     if let Some(wait) = result_waits.remove(slot) {
         cx.timers.clear(wait.deadline_ms, Timer::ResultWait(slot.tag()));
-        cx.resolve(waiter, Err(Refusal::WaitCancelled));
+        cx.resolve(waiter, Err(why.clone()));
     }
 }
 

@@ -41,7 +41,7 @@ fn failure_24_every_node_knows_a_change_soon_after_its_answer() {
         let changed = cluster.node(1).change_access(Command::Update(update), None, None).await.unwrap();
         assert_eq!(changed.pending, []);
         let ended = waiting.await.unwrap().map(|(outcome, _)| outcome);
-        assert!(matches!(ended, Err(ProposeError::Refused(Refusal::WaitCancelled))), "{ended:?}");
+        assert!(matches!(ended, Err(ProposeError::Refused(Refusal::RightsChanged))), "{ended:?}");
         sleep_ms(100).await;
         for id in 1..=3 {
             assert!(cluster.node(id).directory().by_token("guest", 0).is_none(), "node {id}");
