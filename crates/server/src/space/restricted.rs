@@ -5,8 +5,11 @@ use std::future::pending;
 use willow_core::{
     Command, Outcome, Refusal,
     access::{Directory, Identity, Permission, Scope},
-    command::{request::Fingerprint, targets::HiddenTargets},
-    limiter::Selector,
+    command::{
+        request::Fingerprint,
+        targets::{HiddenTargets, Target},
+    },
+    limiter::{self, Selector},
     queue,
 };
 
@@ -16,6 +19,7 @@ use crate::{
     backend::BoxFuture,
     caller::{Caller, Receipts},
     convert::refusal,
+    reply::Failure,
 };
 
 impl InSpace {
@@ -47,6 +51,7 @@ impl InSpace {
                 Ok(outcome) => outcome,
                 Err(failure) => return Err(self.without_hidden(failure, &hidden).await?),
             };
+            self.check_replayed_rule(&outcome, &hidden)?;
             // Without its receipt, a delivery is taken back, unless an earlier attempt has received it.
             if let Some((queue, own)) = queue.zip(own)
                 && !self.hide_items(&mut outcome, &queue)
@@ -68,6 +73,18 @@ impl InSpace {
             changed.is_some_and(|changed| condition(changed) != condition(identity))
         };
         self.backend.node().await_directory(has_changed).await;
+    }
+
+    /// A replay shows a rule or an override as it is now. The rule may have left the scope, or another one may have taken its name.
+    fn check_replayed_rule(&self, outcome: &Outcome, hidden: &[Target]) -> Result<(), Failure> {
+        let as_if_deleted = match outcome {
+            Outcome::Limit(limiter::Outcome::Rule(rule)) if !self.scope.contains(&rule.key_values) => {
+                limiter::Error::NoSuchRule
+            }
+            Outcome::Limit(limiter::Outcome::Override(_)) if !hidden.is_empty() => limiter::Error::NoSuchOverride,
+            _ => return Ok(()),
+        };
+        Err(refusal::problem(as_if_deleted.into()).into())
     }
 
     /// Removes the items of a replayed response that the caller has lost the right to. Returns whether those were all.

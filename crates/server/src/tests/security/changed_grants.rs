@@ -120,6 +120,45 @@ async fn failure_205_a_retried_bulk_operation_is_replayed_whatever_the_grants_ar
 }
 
 #[tokio::test]
+async fn failure_210_a_retry_does_not_show_a_rule_that_is_out_of_scope() {
+    for is_partitioned in [false, true] {
+        let guarded = shop(is_partitioned).await;
+        let (server, team) = (&guarded.server, Identity::with(&guarded, &["a"]).await);
+        let (rules, rule) = ("/v1/limiter/rules", "/v1/limiter/rules/r");
+        let create =
+            json!({"request_id": "1", "name": "r", "key_values": {"tenant": "a", "user": {"any": true}}, "limit": 1});
+        let add = json!({"request_id": "2", "name": "o", "key_values": {"tenant": "a", "user": "u"}, "limit": 2});
+        let changes = [
+            (Method::POST, "/v1/limiter/rules/r/overrides", add),
+            (Method::PUT, "/v1/limiter/rules/r/overrides/o", json!({"request_id": "3", "limit": 3})),
+            (Method::PUT, rule, json!({"request_id": "4", "limit": 4, "mode": "enforce"})),
+        ];
+        let not_found = |path: &str| if path == rule { ErrorCode::RuleNotFound } else { ErrorCode::OverrideNotFound };
+        team.post(rules, &create).await.ok(201);
+        for (method, path, body) in &changes {
+            let reply = server.call_as(&team.token, method.clone(), path, body).await;
+            assert!(reply.status.is_success(), "{path}: {}", reply.json());
+        }
+        team.grant(&["b"]).await;
+        for (method, path, body) in &changes[1..] {
+            server.call_as(&team.token, method.clone(), path, body).await.problem(not_found(path));
+        }
+
+        // The rule of another tenant takes the name.
+        team.grant(&["a"]).await;
+        assert!(server.call(Method::DELETE, rule, &Value::Null).await.status.is_success());
+        let other = json!({"name": "r", "key_values": {"tenant": "b", "user": {"any": true}}, "limit": 1});
+        server.post(rules, &other).await.ok(201);
+        let other = json!({"name": "o", "key_values": {"tenant": "b", "user": "u"}, "limit": 2});
+        server.post(changes[0].1, &other).await.ok(201);
+        team.post(rules, &create).await.problem(ErrorCode::RuleNotFound);
+        for (method, path, body) in &changes {
+            server.call_as(&team.token, method.clone(), path, body).await.problem(not_found(path));
+        }
+    }
+}
+
+#[tokio::test]
 async fn failure_204_a_waiter_keeps_its_position_when_its_grant_is_widened() {
     for is_partitioned in [false, true] {
         let guarded = shop(is_partitioned).await;
