@@ -133,11 +133,10 @@ impl Directory {
         self.identities.iter().find(|identity| identity.claims_of(issuer).any(are_proof))
     }
 
-    /// The people who have lost rights since an older directory, and the rights that still count.
+    /// The identities that have lost rights since an older directory, and the rights that still count.
     #[must_use]
-    pub fn people_who_lost_rights(&self, older: &Self) -> Vec<Right> {
-        let people = older.identities.iter().filter(|identity| identity.person.is_some());
-        let epochs: BTreeMap<_, _> = people.map(|person| (person.right.identity, person.right.epoch)).collect();
+    pub fn lost_rights_since(&self, older: &Self) -> Vec<Right> {
+        let epochs: BTreeMap<_, _> = older.identities.iter().map(|it| (it.right.identity, it.right.epoch)).collect();
         let has_lost = |right: &Right| epochs.get(&right.identity).is_some_and(|epoch| *epoch < right.epoch);
         self.fences.iter().copied().filter(has_lost).collect()
     }

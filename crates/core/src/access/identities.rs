@@ -242,7 +242,7 @@ impl AccessControl {
             Command::Update(update) => self.update(update, now_ms, version)?,
             Command::AddToken { name, token, others_end_in_ms, by } => {
                 let others_end_ms = now_ms.saturating_add(others_end_in_ms);
-                self.add_token(name, token.made_at(now_ms), others_end_ms, Change { by, at_ms: now_ms })?
+                self.add_token(name, token.made_at(now_ms), others_end_ms, Change { by, at_ms: now_ms }, version)?
             }
             Command::Delete { name } => {
                 let slot = self.identities.slot(&name).ok_or_else(|| Error::NoSuchIdentity { name: name.clone() })?;
@@ -253,11 +253,11 @@ impl AccessControl {
                 deleted
             }
             Command::PutIssuer(issuer) => {
-                self.put_issuer(issuer)?;
+                self.put_issuer(issuer, version)?;
                 return Ok(None);
             }
             Command::DeleteIssuer { name } => {
-                self.delete_issuer(name)?;
+                self.delete_issuer(name, version)?;
                 return Ok(None);
             }
             Command::NoteUses(uses) => {
@@ -360,9 +360,11 @@ impl AccessControl {
         token: Proof,
         others_end_ms: u64,
         change: Change,
+        version: LogVersion,
     ) -> Result<Identity, Error> {
         self.refuse_person(&name)?;
         self.change(name, |identity| {
+            let valid = identity.tokens().filter(|old| old.ends_ms.is_none_or(|at_ms| at_ms > change.at_ms)).count();
             for proof in &mut identity.proofs {
                 if let Proof::Token(old) = proof {
                     old.ends_ms = Some(old.ends_ms.map_or(others_end_ms, |ends_ms| ends_ms.min(others_end_ms)));
@@ -375,6 +377,8 @@ impl AccessControl {
                 let oldest = identity.proofs.iter().position(|proof| matches!(proof, Proof::Token(_)));
                 oldest.map(|at| identity.proofs.remove(at));
             }
+            let is_revocation = identity.tokens().count() < valid && version.has(Feature::AddedGrants);
+            identity.right.epoch += u32::from(is_revocation);
             identity.proofs.push(token);
             identity.changed = change;
         })

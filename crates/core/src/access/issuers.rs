@@ -8,7 +8,7 @@ use super::{
     AccessControl,
     identity::{Error, TEXT_BYTES, is_name, too_much},
 };
-use crate::table::Row;
+use crate::{Feature, LogVersion, table::Row};
 
 /// Most issuers in a cluster.
 const ISSUERS: usize = 100;
@@ -103,7 +103,7 @@ pub enum Keys {
 
 impl AccessControl {
     /// Adds an issuer, or replaces the one with the same name.
-    pub(super) fn put_issuer(&mut self, issuer: Issuer) -> Result<(), Error> {
+    pub(super) fn put_issuer(&mut self, issuer: Issuer, version: LogVersion) -> Result<(), Error> {
         let Issuer { name, url, audience, keys, provider } = &issuer;
         let has_keys = match keys {
             Keys::Set(keys) => (1..=KEYS_BYTES).contains(&keys.len()),
@@ -126,6 +126,14 @@ impl AccessControl {
         if self.issuers.by_key(name).is_some_and(has_other_people) {
             self.forget_people(name);
         }
+        let has_other_tokens = |old: &Issuer| old.url != *url || old.audience != *audience;
+        if self
+            .issuers
+            .by_key(name)
+            .is_some_and(|old| has_other_tokens(old) || provider.is_some() && old.provider.is_none())
+        {
+            self.revoke_signed_tokens(name, version);
+        }
         match self.issuers.slot(name) {
             Some(slot) => drop(self.issuers.remove(slot)),
             None if self.issuers.len() >= ISSUERS => {
@@ -137,10 +145,21 @@ impl AccessControl {
         Ok(())
     }
 
-    pub(super) fn delete_issuer(&mut self, name: Box<str>) -> Result<(), Error> {
+    pub(super) fn delete_issuer(&mut self, name: Box<str>, version: LogVersion) -> Result<(), Error> {
         self.forget_people(&name);
-        let slot = self.issuers.slot(&name).ok_or(Error::NoSuchIssuer { name })?;
+        let slot = self.issuers.slot(&name).ok_or_else(|| Error::NoSuchIssuer { name: name.clone() })?;
         self.issuers.remove(slot);
+        self.revoke_signed_tokens(&name, version);
         Ok(())
+    }
+
+    /// Ends the waits of the identities that the tokens of an issuer have authenticated.
+    fn revoke_signed_tokens(&mut self, issuer: &str, version: LogVersion) {
+        if !version.has(Feature::AddedGrants) {
+            return;
+        }
+        for slot in self.slots_where(|identity| identity.claims_of(issuer).next().is_some()) {
+            self.identities.get_mut(slot).into_iter().for_each(|identity| identity.right.epoch += 1);
+        }
     }
 }

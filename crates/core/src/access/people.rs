@@ -188,7 +188,7 @@ impl AccessControl {
         self.slots_where(is_alias)
     }
 
-    fn slots_where(&self, matches: impl Fn(&Identity) -> bool) -> Vec<Slot<Identity>> {
+    pub(super) fn slots_where(&self, matches: impl Fn(&Identity) -> bool) -> Vec<Slot<Identity>> {
         self.identities.iter().filter(|(_, one)| matches(one)).map(|(slot, _)| slot).collect()
     }
 

@@ -33,8 +33,8 @@ const PAUSE_MS: u64 = 3 * super::CONTACT_MS;
 pub(super) const NOTE_USES_MS: u64 = 3_000;
 /// Identities that are read at a time. Meanwhile, no entry is applied.
 const IDENTITIES_AT_ONCE: usize = 256;
-/// People whose rights are ended at the same time.
-const PEOPLE_AT_ONCE: usize = 256;
+/// Identities whose rights are ended at the same time.
+const FENCES_AT_ONCE: usize = 256;
 /// Uses of tokens in one command.
 const USES: usize = 1_000;
 
@@ -160,16 +160,13 @@ impl Node {
             let unread = |error: ReadError| ProposeError::OutcomeUnknown { reason: error.to_string() };
             self.refresh_directory().await.map_err(unread)?;
             inner.outwait_silent_nodes().await;
-            let mut pending = inner.fence_people(&self.directory().people_who_lost_rights(&before)).await;
-            let Outcome::Identity(identity) = changed else {
-                return Ok(AccessChanged { identity: None, pending: pending.into_iter().collect() });
-            };
+            let identity = if let Outcome::Identity(identity) = changed { Some(*identity) } else { None };
             // If the request was retried, the node that had it first may not have got this far.
-            let right = if is_deleted { identity.right.deleted() } else { identity.right };
-            if right.epoch > 0 {
-                pending.extend(inner.fence_everywhere(right).await);
-            }
-            Ok(AccessChanged { identity: Some(*identity), pending: pending.into_iter().collect() })
+            let own = identity.as_ref().map(|it| if is_deleted { it.right.deleted() } else { it.right });
+            let mut lost = self.directory().lost_rights_since(&before);
+            lost.retain(|right| Some(*right) != own);
+            lost.splice(..0, own.filter(|right| right.epoch > 0));
+            Ok(AccessChanged { identity, pending: inner.fence_all(&lost).await.into_iter().collect() })
         })
     }
 }
@@ -224,9 +221,9 @@ impl Inner {
         }
     }
 
-    /// The same for many people. If a group does not answer, the leaders do the rest, so that no caller waits for it again and again.
-    async fn fence_people(&self, rights: &[Right]) -> BTreeSet<GroupId> {
-        for some in rights.chunks(PEOPLE_AT_ONCE) {
+    /// The same for many identities. If a group does not answer, the leaders do the rest, so that no caller waits for it again and again.
+    async fn fence_all(&self, rights: &[Right]) -> BTreeSet<GroupId> {
+        for some in rights.chunks(FENCES_AT_ONCE) {
             let fenced = join_all(some.iter().map(|right| self.fence_everywhere(*right))).await;
             let pending: BTreeSet<GroupId> = fenced.into_iter().flatten().collect();
             if !pending.is_empty() {

@@ -120,6 +120,36 @@ fn a_new_token_replaces_the_old_one_after_a_while() {
 }
 
 #[test]
+fn failure_213_every_way_to_invalidate_a_credential_is_a_revocation() {
+    let mut access = with_two();
+    let claims = Proof::Claims { issuer: "ci".into(), claims: [("repo".into(), "shop".into())].into() };
+    let mut epochs_after = |command, now_ms| {
+        access.apply(command, now_ms, LogVersion::NEWEST).unwrap();
+        ["ci", "shop"].map(|name| access.identity(name).map_or(0, |it| it.right.epoch))
+    };
+    let add = |text, others_end_in_ms| Command::AddToken {
+        name: "ci".into(),
+        token: token(text, None),
+        others_end_in_ms,
+        by: "".into(),
+    };
+    assert_eq!(epochs_after(add("3", 9), 1), [0, 0], "both are valid");
+    assert_eq!(epochs_after(add("4", 9), 6), [0, 0], "the oldest has expired");
+    assert_eq!(epochs_after(add("5", 9), 7), [1, 0], "a third token");
+    assert_eq!(epochs_after(add("6", 0), 99), [2, 0], "the old one is not kept");
+
+    let put = |audience: &str, keys: &str| {
+        let (name, url, keys) = ("ci".into(), "https://ci.example".into(), Keys::Set(keys.into()));
+        Command::PutIssuer(Issuer { name, url, audience: audience.into(), keys, provider: None })
+    };
+    epochs_after(put("willow", "1"), 99);
+    epochs_after(create_with("shop", Role::Reader, vec![claims], None), 99);
+    assert_eq!(epochs_after(put("willow", "2"), 99), [2, 0], "keys rotate");
+    assert_eq!(epochs_after(put("other", "2"), 99), [2, 1]);
+    assert_eq!(epochs_after(Command::DeleteIssuer { name: "ci".into() }, 99), [2, 2]);
+}
+
+#[test]
 fn names_and_proofs_are_checked() {
     let mut access = with_two();
     for name in ["", "..", "a/b", "a b", &"x".repeat(129)] {

@@ -377,8 +377,8 @@ impl Run {
     fn cancel(&mut self) {
         let all: Vec<WaiterId> = self.waiting.keys().copied().collect();
         let Some(waiter) = self.random.pick(&all).copied() else { return };
-        self.world.limiter.cancel_wait(waiter, &crate::Refusal::WaitCancelled, &mut self.world.cx);
-        self.twin.limiter.cancel_wait(waiter, &crate::Refusal::WaitCancelled, &mut self.twin.cx);
+        self.world.limiter.cancel_wait(waiter, &Refusal::WaitCancelled, &mut self.world.cx);
+        self.twin.limiter.cancel_wait(waiter, &Refusal::WaitCancelled, &mut self.twin.cx);
     }
 
     /// Restores the second Limiter from a snapshot of the first. Blocked channels are watched again.

@@ -292,7 +292,7 @@ impl Run {
     fn cancel(&mut self) {
         let all: Vec<WaiterId> = self.waiting.keys().chain(&self.changes).copied().collect();
         let Some(waiter) = self.random.pick(&all).copied() else { return };
-        self.both(20, |world| world.limiter.cancel_wait(waiter, &crate::Refusal::WaitCancelled, &mut world.cx));
+        self.both(20, |world| world.limiter.cancel_wait(waiter, &Refusal::WaitCancelled, &mut world.cx));
     }
 
     fn claim(&mut self, key_values: KeyValues, weight: u64) {

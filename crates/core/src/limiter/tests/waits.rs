@@ -300,7 +300,7 @@ fn the_end_of_a_line_wakes_the_queue() {
     let bucket = world.limiter.claim(&job, &Demand::from(1), None, &mut world.cx).unwrap_err().bucket;
     world.limiter.watch(bucket, 1);
     assert_eq!(world.take_buckets_with_capacity(), []);
-    world.limiter.cancel_wait(waiter, &crate::Refusal::WaitCancelled, &mut world.cx);
+    world.limiter.cancel_wait(waiter, &Refusal::WaitCancelled, &mut world.cx);
     assert_eq!(world.resolved(), [(waiter, false)]);
     assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)]);
 }
