@@ -246,16 +246,16 @@ impl App {
     async fn wait(&self, waiter: PendingOutcome, caller: &Caller) -> Result<(Outcome, Receipt), Failure> {
         let _waiting = self.metrics.long_poll();
         let answer = async {
-            match caller.preferred_wait {
-                Some(preferred_wait) => waiter.within(preferred_wait).await,
-                None => Some(waiter.await),
-            }
+            let answer = match caller.preferred_wait {
+                Some(preferred_wait) => waiter.within(preferred_wait).await.ok_or_else(still_waiting)?,
+                None => waiter.await,
+            };
+            answer.map_err(|error| self.failure(error, caller))
         };
         tokio::select! {
             biased;
             // A group that the revocation has not reached yet may still grant something. That is taken back.
-            failure = self.revocation(&caller.principal) => Err(failure),
-            answer = answer => answer.ok_or_else(still_waiting)?.map_err(|error| self.failure(error, caller)),
+            answer = self.while_allowed(&caller.principal, answer) => answer,
             () = self.stopping.cancelled() => Err(shutting_down()),
         }
     }
@@ -310,17 +310,30 @@ impl App {
             let reply = read.await?;
             self.check_reader(principal, Consistency::Linearizable).await.map(|()| reply)
         };
-        tokio::select! {
-            biased;
-            failure = self.revocation(principal) => Err(failure),
-            reply = confirmed => reply,
-        }
+        self.while_allowed(principal, confirmed).await
     }
 
-    /// Waits until this node knows that a caller has lost rights.
-    async fn revocation(&self, principal: &Principal) -> Failure {
-        self.backend.node().await_directory(|directory| principal.has_lost_rights(directory)).await;
-        refusal::problem(Refusal::RightsChanged).into()
+    /// Drops a wait, or its result, once this node knows that its caller has lost rights.
+    async fn while_allowed<T>(
+        &self,
+        principal: &Principal,
+        wait: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let result = tokio::select! {
+            biased;
+            () = self.backend.node().await_directory(|directory| principal.has_lost_rights(directory)) => None,
+            result = wait => Some(result?),
+        };
+        // No log refuses a caller without credentials. And if this node was paused or cut off, the result may be the first news.
+        if matches!(principal, Principal::Unrestricted) && !self.backend.has_new_directory() {
+            let _unless_late = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory())).await;
+            if self.backend.is_directory_behind() {
+                Box::pin(self.catch_up_on_rights(Source::Replica)).await?;
+            }
+        }
+        result
+            .filter(|_| !self.has_lost_rights(principal))
+            .ok_or_else(|| refusal::problem(Refusal::RightsChanged).into())
     }
 
     pub(crate) fn has_lost_rights(&self, principal: &Principal) -> bool {

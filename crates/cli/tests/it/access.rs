@@ -12,7 +12,7 @@ use std::{
 use tempfile::TempDir;
 use willow_api::access::CreateTokenRequest;
 use willow_client::{Client, Options, Pem, Token};
-use willow_harness::{Server, private_address};
+use willow_harness::{Cluster, Server, private_address};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
 /// Long enough for anything that ends at all, on a busy machine.
@@ -201,6 +201,40 @@ fn nodes_with_the_same_settings_form_one_cluster_with_one_administrator() {
     founder.wait_until_it_listens().expect("it joins");
     until(|| are_ready(&status(founder)));
     assert!(!token.exists(), "there is no second administrator");
+}
+
+#[test]
+fn failure_212_a_wait_on_a_paused_node_gets_nothing_after_access_control_is_enabled() {
+    let mut cluster = Cluster::start(PROGRAM).expect("three nodes");
+    let leader = cluster.leader().expect("one leads");
+    let (paused, url) = ((leader + 1) % 3, cluster.url(leader));
+    let willow = |line: &str, token: &str| {
+        let mut command = Command::new(PROGRAM);
+        let output = command.args(["--server", &url]).args(line.split(' ')).env("WILLOW_TOKEN", token).output();
+        let Output { status, stdout, stderr } = output.expect("the program runs");
+        assert!(status.success(), "{line}: {}", String::from_utf8_lossy(&stderr));
+        String::from_utf8(stdout).expect("text")
+    };
+    let queue =
+        |token| serde_json::from_str::<serde_json::Value>(&willow("queue get q --output json", token)).expect("JSON");
+    willow("queue create q", "");
+    let mut waiting = TcpStream::connect(cluster.address(paused)).expect("it listens");
+    let body = r#"{"wait_ms":300000}"#;
+    let headers = format!(
+        "host: localhost\r\nconnection: close\r\ncontent-type: application/json\r\ncontent-length: {}",
+        body.len()
+    );
+    write!(waiting, "POST /v1/queues/q/dequeue HTTP/1.1\r\n{headers}\r\n\r\n{body}").expect("sent");
+    until(|| queue("").to_string().contains(r#""consumers_waiting":1"#));
+
+    cluster.node(paused).pause().expect("it runs");
+    let token = willow("access create root --allow admin", "");
+    willow("item enqueue q tenant=a", token.trim());
+    cluster.node(paused).resume().expect("it runs");
+    let mut response = String::new();
+    waiting.set_read_timeout(Some(PATIENCE)).and_then(|()| waiting.read_to_string(&mut response)).expect("a response");
+    assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+    until(|| queue(token.trim())["counts"]["waiting"] == 1);
 }
 
 #[test]
