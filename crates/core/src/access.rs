@@ -32,7 +32,7 @@ pub use own_name::can_choose;
 pub(crate) use own_name::{MARK as NAME_MARK, chosen_part};
 pub use people::{Claims, LogIn, has_value};
 pub use permission::{Permission, PermissionSet, Role};
-pub use reach::Reach;
+pub use reach::{Reach, UndoReach};
 pub use scope::Scope;
 pub use token::Proof;
 pub use token::{NewToken, Token, TokenHash};

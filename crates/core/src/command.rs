@@ -12,6 +12,7 @@ pub mod targets;
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues};
 
+use crate::access::UndoReach;
 use crate::{
     Feature, LogVersion, SpaceNumber, access, apps, catalogue,
     command::{
@@ -375,10 +376,21 @@ declare! {
 
 /// A caller cancels its own request: a wait ends, and a grant is taken back, even if other calls got the answer. If the
 /// request arrives only after this, it is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CancelRequest {
     /// The request.
     pub request: RequestId,
+    /// What may be taken back, if the caller may have lost rights since its request. The rest stays until its lease expires.
+    #[serde(rename = "+23 within")]
+    pub within: Option<Box<UndoReach>>,
+}
+
+impl CancelRequest {
+    /// Takes back whatever the request was given.
+    #[must_use]
+    pub const fn of(request: RequestId) -> Self {
+        Self { request, within: None }
+    }
 }
 
 declare! {

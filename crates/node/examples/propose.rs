@@ -89,7 +89,7 @@ async fn call(node: Node, until: Instant) -> Result<Vec<u64>> {
     while Instant::now() < until {
         let started = Instant::now();
         // This request does not exist, so the machine has almost nothing to do.
-        let cancel = CancelRequest { request: RequestId::new("nobody's").expect("a short id") };
+        let cancel = CancelRequest::of(RequestId::new("nobody's").expect("a short id"));
         node.propose(cancel.into(), None).await.map_err(Error::other)?;
         latencies.push(micros(started.elapsed()));
     }

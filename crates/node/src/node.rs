@@ -315,7 +315,7 @@ impl Node {
     ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
         let inner = &self.inner;
         let space = match command.itself() {
-            Command::CancelRequest(cancel) => return Box::pin(inner.cancel_everywhere(space, *cancel, caller)),
+            Command::CancelRequest(_) => return Box::pin(inner.cancel_everywhere(space, command, caller)),
             command => inner.space_of_queue(space, || command.queue()),
         };
         self.propose_at(space, command, request_id, caller)

@@ -11,6 +11,17 @@ pub struct Reach {
     pub(super) grants: Vec<(Box<[Box<str>]>, Filter)>,
 }
 
+/// What a caller may give back by cancelling its request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UndoReach {
+    /// The locks that it may use.
+    pub locks: Reach,
+    /// The counters that it may use.
+    pub counters: Reach,
+    /// The items that it may take.
+    pub items: Reach,
+}
+
 impl Reach {
     /// What either covers.
     #[must_use]

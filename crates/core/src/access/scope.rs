@@ -73,6 +73,18 @@ impl Scope {
         if some.iter().any(|grant| grant.is_whole(some.permission)) { Self::All } else { Self::Limited(some) }
     }
 
+    /// Whether it allows key values that `other` does not, however their grants are written. Queues are not compared.
+    #[must_use]
+    pub fn is_wider_than(&self, other: &Self) -> bool {
+        let (Self::Limited(own), Self::Limited(other)) = (self, other) else { return !other.is_all() };
+        let plain = |grant: &Grant| Grant {
+            condition: grant.condition.clone(),
+            ..Grant::of([own.permission].into_iter().collect())
+        };
+        let others: Vec<_> = other.iter().map(plain).collect();
+        own.iter().any(|grant| !plain(grant).is_covered_by_union(&others))
+    }
+
     /// Whether a resource with these key values is allowed. For a rule, this means that it applies to nothing else. `any`
     /// in a rule equals no value.
     #[must_use]

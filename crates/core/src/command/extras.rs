@@ -95,6 +95,7 @@ impl Command {
                 | queue::Command::DeleteChannel(queue::DeleteChannel { within, .. }),
             ) => within.is_some(),
             Self::Queue(queue::Command::EnqueueMap(it)) if it.within.is_some() => true,
+            Self::CancelRequest(it) => it.within.is_some(),
             Self::Limit(limiter::Command::ReleaseHold(it)) => it.feedback.iter().any(|it| it.within.is_some()),
             Self::Queue(queue::Command::Settle(it)) => it
                 .settlements
@@ -130,6 +131,7 @@ impl Command {
                 | queue::Command::Purge(queue::Purge { within, .. })
                 | queue::Command::DeleteChannel(queue::DeleteChannel { within, .. }),
             ) => *within = None,
+            Self::CancelRequest(it) => it.within = None,
             Self::Limit(limiter::Command::ReleaseHold(it)) => it.feedback.iter_mut().for_each(|it| it.within = None),
             Self::Queue(queue::Command::Settle(it)) => {
                 it.settlements

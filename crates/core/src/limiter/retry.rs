@@ -1,6 +1,6 @@
 //! Answers a retried request from the record. Shows the time that a hold's lease has left now.
 
-use willow_model::Id;
+use willow_model::{Id, KeyValues};
 
 use super::{Error, HoldView, Limiter, OverrideView, RuleView, state::rows::Hold};
 use crate::Context;
@@ -29,6 +29,10 @@ impl Limiter {
     /// [`Error::NoSuchOverride`] if it has been deleted since.
     pub(crate) fn override_now(&self, override_: Id) -> Result<OverrideView, Error> {
         self.rule_set.overrides.slot(&override_).map(|slot| self.override_view(slot)).ok_or(Error::NoSuchOverride)
+    }
+
+    pub(crate) fn counter_key_values(&self, counter: Id) -> Option<&KeyValues> {
+        self.counters.rows.by_key(&counter).map(|row| &row.key_values)
     }
 
     /// The hold, if its lease has not ended. A lease that ends at this very moment counts as ended: its deadline will

@@ -30,6 +30,7 @@ use super::{
 };
 use crate::{
     Context, LogVersion, Refusal, Reply, SpaceNumber, WaiterId,
+    access::Reach,
     answer::Lookup,
     context::changes::NewChanges,
     ids::{Selector, id_of},
@@ -403,6 +404,10 @@ impl Queues {
 
     pub(crate) fn running(&self, deliveries: &[Delivered], cx: &Context) -> Vec<Delivery> {
         retry::running_deliveries(self, deliveries, cx)
+    }
+
+    pub(crate) fn is_outside(&self, item: Id, reach: &Reach) -> bool {
+        retry::is_outside(self, item, reach)
     }
 
     pub(crate) fn settled_now(

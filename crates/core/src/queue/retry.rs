@@ -6,7 +6,7 @@ use super::{
     ChannelView, Delivered, Delivery, Error, Queues, Settle, Settled, dispatch::take_items::delivery_view,
     reads::view::channel_view, state::rows::State,
 };
-use crate::{Context, ids::Selector};
+use crate::{Context, access::Reach, ids::Selector};
 
 /// The deliveries of a dequeue whose leases have not ended.
 pub(super) fn running_deliveries(queues: &Queues, deliveries: &[Delivered], cx: &Context) -> Vec<Delivery> {
@@ -15,6 +15,12 @@ pub(super) fn running_deliveries(queues: &Queues, deliveries: &[Delivered], cx: 
         delivery_view(queues, queues.delivery(queue, delivered, cx.now_ms).ok()?, cx)
     };
     deliveries.iter().filter_map(running).collect()
+}
+
+/// Whether an item exists, and these grants do not cover it.
+pub(super) fn is_outside(queues: &Queues, item: Id, reach: &Reach) -> bool {
+    let channel = queues.items.by_key(&item).map(|item| queues.channel_row(item.channel));
+    channel.is_some_and(|it| !reach.contains(Some(&queues.queue_row(it.queue).name), &it.key_values))
 }
 
 pub(super) fn lease_left(queues: &Queues, queue: &Selector, delivered: &Delivered, cx: &Context) -> Result<u64, Error> {

@@ -7,11 +7,12 @@ use willow_model::{
 
 use crate::{
     Command, Feature, Outcome, Refusal, Reply, Space, WaiterId,
+    access::UndoReach,
     command::{CallerGone, CancelRequest},
     context::callers::{self, Away},
     dedup::{self, LeftBehind, RecordedAnswer},
     ids::id_of,
-    limiter, limits, queue,
+    limiter, limits, locker, queue,
     table::Slot,
 };
 
@@ -130,8 +131,11 @@ impl Space {
                 true
             }
             Some(LeftBehind::Answer(recorded)) => {
-                self.take_back(&recorded);
-                recorded.is_grant()
+                let allowed = match &command.within {
+                    Some(reach) => self.part_within(recorded, reach),
+                    None => Some(recorded),
+                };
+                allowed.inspect(|it| self.take_back(it)).is_some_and(|it| it.is_grant())
             }
             None => false,
         };
@@ -147,6 +151,28 @@ impl Space {
         self.limiter.cancel_wait(waiter, &why, &mut self.cx);
         self.queues.cancel_result_wait(waiter, &why, &mut self.cx);
         self.queues.end_wait(waiter, Err(why), &mut self.cx);
+    }
+
+    /// The part of an answer that its caller may still give back, if there is one.
+    fn part_within(&mut self, mut recorded: RecordedAnswer, reach: &UndoReach) -> Option<RecordedAnswer> {
+        let is_left = match &mut recorded {
+            RecordedAnswer::Whole(outcome) => {
+                let Outcome::Lock(locker::Outcome::Acquired(acquired)) = &mut **outcome else { return Some(recorded) };
+                let is_allowed = |key_values| reach.locks.contains(None, key_values);
+                acquired.locks.retain(|grant| self.locker.key_values_of(grant.lock).is_none_or(is_allowed));
+                !acquired.locks.is_empty()
+            }
+            RecordedAnswer::Incremented { counter, .. } => {
+                self.limiter.counter_key_values(counter.id()).is_none_or(|it| reach.counters.contains(None, it))
+            }
+            RecordedAnswer::Dequeued(deliveries) | RecordedAnswer::Settled(_, deliveries) => {
+                self.cx.work.spend(deliveries.len() * reach.items.rows_per_test());
+                deliveries.retain(|delivered| !self.queues.is_outside(delivered.item, &reach.items));
+                !deliveries.is_empty()
+            }
+            _ => true,
+        };
+        is_left.then_some(recorded)
     }
 
     /// Undoes a grant whose answer reached no client. Skips everything that has already ended.

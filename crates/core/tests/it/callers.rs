@@ -70,7 +70,7 @@ fn gone(logged: &mut Logged, of: Call) {
 }
 
 fn cancel(logged: &mut Logged, name: &str) -> bool {
-    match logged.apply(Command::CancelRequest(CancelRequest { request: request(name) })) {
+    match logged.apply(Command::CancelRequest(CancelRequest::of(request(name)))) {
         Ok(Outcome::Cancelled { undone }) => undone,
         other => panic!("{other:?}"),
     }

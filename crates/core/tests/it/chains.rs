@@ -311,7 +311,7 @@ fn parents_that_fill_a_limit_and_wait_for_their_children_are_a_deadlock() {
     check_replay_and_restore(&mut bench.logged, 1);
 
     let request = willow_core::RequestId::new("last").unwrap();
-    bench.apply(willow_core::command::CancelRequest { request }).unwrap();
+    bench.apply(willow_core::command::CancelRequest::of(request)).unwrap();
     assert_eq!(deadlocks(&mut bench), [""; 0]);
     bench.logged.pass(WAIT_MS);
     assert_eq!(bench.logged.machine.default_space().waiting(), 0);

@@ -1,6 +1,6 @@
 //! Cancels a request in a space and in its isolated queues.
 
-use willow_core::{Machine, Operation as _, Outcome, Refusal, SpaceNumber, command::CancelRequest};
+use willow_core::{Command, Machine, Operation as _, Outcome, Refusal, SpaceNumber, command::CancelRequest};
 
 use super::Inner;
 use crate::{
@@ -16,10 +16,10 @@ impl Inner {
     pub(super) async fn cancel_everywhere(
         &self,
         space: SpaceNumber,
-        cancel: CancelRequest,
+        cancel: Command,
         caller: Caller,
     ) -> Result<Proposed, ProposeError> {
-        let mut undone = self.cancel_in(space, cancel, caller).await?;
+        let mut undone = self.cancel_in(space, &cancel, caller).await?;
         // Also those that are just moving.
         let of_queues = |machine: &Machine| {
             let list = machine.space_list().iter();
@@ -31,7 +31,7 @@ impl Inner {
             ProposeError::OutcomeUnknown { reason }
         })?;
         for space in of_queues {
-            undone |= match self.cancel_in(space, cancel, caller).await {
+            undone |= match self.cancel_in(space, &cancel, caller).await {
                 // The queue has not left yet, or was deleted.
                 Err(ProposeError::Refused(Refusal::NoSuchSpace)) => false,
                 answer => answer?,
@@ -41,9 +41,9 @@ impl Inner {
     }
 
     /// Returns whether there was something to end or undo.
-    async fn cancel_in(&self, space: SpaceNumber, cancel: CancelRequest, caller: Caller) -> Result<bool, ProposeError> {
+    async fn cancel_in(&self, space: SpaceNumber, cancel: &Command, caller: Caller) -> Result<bool, ProposeError> {
         let group = self.space_destination(self.group_of(space)).await?;
-        let proposed = group.propose_in(space, cancel.into(), None, caller).await?;
+        let proposed = group.propose_in(space, cancel.clone(), None, caller).await?;
         Ok(CancelRequest::reply(proposed.outcome().await?).unwrap_or(false))
     }
 }

@@ -19,8 +19,7 @@ fn members() -> impl Strategy<Value = Members> {
 fn envelopes() -> impl Strategy<Value = Envelope> {
     let initialize = (any::<u128>(), any::<[u8; 32]>())
         .prop_map(|(cluster, secret)| Command::Initialize(Initialize { cluster, secret }));
-    let cancel =
-        "[a-z]{1,40}".prop_map(|request| Command::from(CancelRequest { request: RequestId::new(&request).unwrap() }));
+    let cancel = "[a-z]{1,40}".prop_map(|request| Command::from(CancelRequest::of(RequestId::new(&request).unwrap())));
     (proptest::option::of("[a-z]{1,40}"), any::<u128>(), prop_oneof![initialize, cancel]).prop_map(
         |(request_id, entropy, command)| {
             let id = request_id.and_then(|text| RequestId::new(&text));

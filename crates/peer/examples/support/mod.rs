@@ -31,7 +31,7 @@ pub(crate) fn peering(security: &Security, peer_addr: String, service: ServiceHa
 
 /// A command that the machine answers at once: it cancels a request that does not exist.
 pub(crate) fn command() -> Command {
-    CancelRequest { request: RequestId::new("nobody's").expect("a short id") }.into()
+    CancelRequest::of(RequestId::new("nobody's").expect("a short id")).into()
 }
 
 /// Runs `callers` callers at the same time. Each waits for its reply before the next call. Returns the duration of each

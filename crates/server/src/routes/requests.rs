@@ -4,7 +4,10 @@ use willow_api::{
     ErrorCode, Problem,
     request::{CancelReply, CancelRequest},
 };
-use willow_core::command;
+use willow_core::{
+    access::{Permission, UndoReach},
+    command,
+};
 
 use crate::{
     access::{Allowed, Nothing},
@@ -19,7 +22,13 @@ pub(crate) async fn cancel_request(app: Allowed<Nothing>, body: Body<CancelReque
         let detail = "name the request to cancel by the request_id that it was sent with";
         return Err(Problem::new(ErrorCode::InvalidField, detail).at("request_id").into());
     };
-    let cancel = command::CancelRequest { request };
+    // Whatever a caller has taken is in its scope, unless it has lost rights.
+    let within = caller.principal.right().filter(|right| right.epoch > 0).map(|_| {
+        let [locks, counters, items] =
+            [Permission::LocksUse, Permission::LimitsUse, Permission::ItemsTake].map(|it| app.scope_of(it).reach());
+        Box::new(UndoReach { locks, counters, items })
+    });
+    let cancel = command::CancelRequest { request, within };
     let undone = app.propose(cancel, Caller { request_id: None, ..caller }).await?;
     Ok(reply::json(&CancelReply { undone }))
 }

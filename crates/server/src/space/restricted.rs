@@ -43,7 +43,7 @@ impl InSpace {
                 biased;
                 proposed = self.propose_command(command, caller) => proposed,
                 // The retry waits at the same position, with the new scope.
-                () = self.scope_changes(queue.as_ref().filter(|_| may_wait)) => {
+                () = self.scope_widens(queue.as_ref().filter(|_| may_wait)) => {
                     Err(refusal::problem(Refusal::RightsChanged).into())
                 }
             };
@@ -62,15 +62,14 @@ impl InSpace {
         })
     }
 
-    /// Returns when the caller may take other items from this queue than it could when its request began.
-    async fn scope_changes(&self, queue: Option<&Selector>) {
+    /// Returns when the caller may take more items from this queue than it could when its request began.
+    async fn scope_widens(&self, queue: Option<&Selector>) {
         let (Some(queue), Principal::Identity(identity)) = (queue, &self.principal) else { return pending().await };
-        let condition = |it: &Identity| {
-            Scope::of(&it.grants, Permission::ItemsTake, Some(self.space_name())).of_queue(queue).condition()
-        };
+        let scope =
+            |it: &Identity| Scope::of(&it.grants, Permission::ItemsTake, Some(self.space_name())).of_queue(queue);
         let has_changed = |directory: &Directory| {
             let changed = directory.current(identity).filter(|it| it.grants_changed_ms != identity.grants_changed_ms);
-            changed.is_some_and(|changed| condition(changed) != condition(identity))
+            changed.is_some_and(|changed| scope(changed).is_wider_than(&scope(identity)))
         };
         self.backend.node().await_directory(has_changed).await;
     }

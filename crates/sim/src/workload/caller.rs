@@ -101,7 +101,7 @@ impl Caller {
         let give_up_us = time::now_us() + STAMINA_US;
         while time::now_us() < give_up_us {
             let node = self.node % self.endpoint.nodes().max(1);
-            let cancel = self.endpoint.propose(node, Proposal::new(CancelRequest { request }, None));
+            let cancel = self.endpoint.propose(node, Proposal::new(CancelRequest::of(request), None));
             if matches!(time::within_us(PATIENCE_US, cancel).await, Some(Ok(_))) {
                 return true;
             }

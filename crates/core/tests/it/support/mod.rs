@@ -121,7 +121,7 @@ impl Logged {
 
     /// Cancels a request: ends its wait, or undoes its grant. Returns false if there was neither.
     pub(crate) fn cancel(&mut self, request: RequestId) -> bool {
-        self.call(CancelRequest { request })
+        self.call(CancelRequest::of(request))
     }
 
     /// The call of the last command.
@@ -205,7 +205,7 @@ impl Logged {
         }
         // While time stands still, only a command gives another space its turn.
         while self.machine.space(self.space).is_some_and(willow_core::Space::has_jobs) {
-            let command = CancelRequest { request: request("never sent") }.into();
+            let command = CancelRequest::of(request("never sent")).into();
             self.batch(vec![Envelope { space: self.space, request_id: None, entropy: 0, command }]);
             self.supply_segments();
         }

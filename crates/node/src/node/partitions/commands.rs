@@ -122,7 +122,7 @@ impl Router {
                 return self.send(owner(map, hash), call, enqueue.into()).await;
             }
             Command::Queue(Q::ResolveSources(_)) => return Err(super::batches::no_sources().into()),
-            Command::CancelRequest(cancel) => return self.cancel(map, call, *cancel, progress).await,
+            Command::CancelRequest(cancel) => return self.cancel(map, call, cancel, progress).await,
             _ => return Err(unexpected()),
         };
         self.send(hash.map_or_else(|| self.at_home(), |hash| owner(map, hash)), call, command.clone()).await
@@ -261,7 +261,7 @@ impl Router {
         &self,
         map: &PartitionMap,
         call: &Call,
-        cancel: CancelRequest,
+        cancel: &CancelRequest,
         progress: &mut Progress,
     ) -> Executed {
         let own = call.with_request(Some(cancel.request));
@@ -269,14 +269,11 @@ impl Router {
             |call: Call| [call.part(Part::FirstChoice).request, call.part(Part::OtherChoice).request, call.request];
         let mut requests = [own.part(Part::Next), own].map(with_choices).concat();
         requests.push(Some(cancel.request.displaced()));
-        let mut sending = vec![self.send(self.at_home(), call, cancel.into())];
+        let mut sending = vec![self.send(self.at_home(), call, cancel.clone().into())];
         for partition in all(map) {
-            sending.extend(
-                requests
-                    .iter()
-                    .flatten()
-                    .map(|request| self.send(whole(partition), call, CancelRequest { request: *request }.into())),
-            );
+            sending.extend(requests.iter().flatten().map(|request| {
+                self.send(whole(partition), call, CancelRequest { request: *request, ..cancel.clone() }.into())
+            }));
         }
         let (mut undone, mut failed) = (false, None);
         for executed in join_all(sending).await {

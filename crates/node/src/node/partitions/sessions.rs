@@ -80,8 +80,9 @@ impl Router {
         if found.is_some() || self.is_stale {
             return Ok(found);
         }
-        let (cancel, call) = (CancelRequest { request: adoption_of(session)? }, Call::default());
-        try_join_all(all(map).into_iter().map(|partition| self.send(whole(partition), &call, cancel.into()))).await?;
+        let (cancel, call) = (CancelRequest::of(adoption_of(session)?), Call::default());
+        try_join_all(all(map).into_iter().map(|partition| self.send(whole(partition), &call, cancel.clone().into())))
+            .await?;
         self.ask_all(map, id, locate).await
     }
 

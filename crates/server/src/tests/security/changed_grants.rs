@@ -159,6 +159,53 @@ async fn failure_210_a_retry_does_not_show_a_rule_that_is_out_of_scope() {
 }
 
 #[tokio::test]
+async fn failure_214_a_cancellation_gives_back_only_what_is_in_scope() {
+    for is_partitioned in [false, true] {
+        let guarded = shop(is_partitioned).await;
+        let (server, team) = (&guarded.server, Identity::with(&guarded, &["a", "b"]).await);
+        enqueue(&guarded, &["a", "b"]).await;
+        let calls = |tenant: &str| {
+            let (key_values, query) = (json!({"tenant": tenant}), tenant_query(&format!("= \"{tenant}\"")));
+            [
+                ("/v1/locks", json!({"request_id": format!("lock {tenant}"), "key_values": key_values})),
+                (
+                    "/v1/limiter/counters/increment",
+                    json!({"request_id": format!("add {tenant}"), "key_values": key_values}),
+                ),
+                ("/v1/queues/q/dequeue", json!({"request_id": format!("take {tenant}"), "query": query})),
+            ]
+        };
+        for (path, body) in ["a", "b"].into_iter().flat_map(calls) {
+            team.post(path, &body).await.ok(200);
+        }
+        team.grant(&["a"]).await;
+        for (tenant, is_undone) in [("a", true), ("b", false)] {
+            for (path, body) in calls(tenant) {
+                let cancelled = team.post("/v1/requests/cancel", &json!({"request_id": body["request_id"]})).await;
+                assert_eq!(cancelled.ok(200)["undone"], is_undone, "{path} of {tenant}");
+            }
+        }
+        assert_eq!(counts(&guarded).await, json!({"waiting": 1, "in_flight": 1}));
+        server.post("/v1/locks", &json!({"key_values": {"tenant": "a"}})).await.ok(200);
+        server.post("/v1/locks", &json!({"key_values": {"tenant": "b"}})).await.problem(ErrorCode::LockHeld);
+    }
+}
+
+#[tokio::test]
+async fn a_dequeue_waits_on_if_its_grants_are_only_reordered() {
+    let guarded = shop(false).await;
+    let team = Identity::with(&guarded, &["a", "b"]).await;
+    let reorder = async {
+        until(r#""consumers_waiting":1"#, async || queue(&guarded).await.to_string()).await;
+        team.grant(&["b", "a"]).await;
+        enqueue(&guarded, &["a"]).await;
+    };
+    let dequeue = json!({"wait_ms": 300_000});
+    let taken = tokio::join!(team.post("/v1/queues/q/dequeue", &dequeue), reorder).0.ok(200);
+    assert_eq!(taken["items"][0]["key_values"]["tenant"], "a");
+}
+
+#[tokio::test]
 async fn failure_204_a_waiter_keeps_its_position_when_its_grant_is_widened() {
     for is_partitioned in [false, true] {
         let guarded = shop(is_partitioned).await;
