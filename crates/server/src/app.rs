@@ -16,8 +16,10 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use willow_api::{Consistency, ErrorCode, Problem};
 use willow_core::{
-    Command, Outcome, Read, ReadOperation, ReadReply, Refusal, SpaceNumber, access::Permission,
-    all_spaces::GetPageTokenKey, limiter::WindowBound,
+    Command, Outcome, Read, ReadOperation, ReadReply, Refusal, SpaceNumber,
+    access::{Directory, Permission},
+    all_spaces::GetPageTokenKey,
+    limiter::WindowBound,
 };
 use willow_node::{Health, PendingOutcome, ProposeError, Proposed, Receipt, SpaceRead, Unavailable};
 
@@ -247,7 +249,16 @@ impl App {
         let _waiting = self.metrics.long_poll();
         let answer = async {
             let answer = match caller.preferred_wait {
-                Some(preferred_wait) => waiter.within(preferred_wait).await.ok_or_else(still_waiting)?,
+                Some(preferred_wait) => {
+                    let (node, principal, scope) =
+                        (self.backend.node().clone(), caller.principal.clone(), caller.takes_from.clone());
+                    let is_outdated = move |directory: &Directory| {
+                        principal.has_lost_rights(directory)
+                            || scope.as_ref().is_some_and(|it| it.is_widened(directory))
+                    };
+                    let outdated = async move { node.await_directory(is_outdated).await };
+                    waiter.within(preferred_wait, outdated).await.ok_or_else(still_waiting)?
+                }
                 None => waiter.await,
             };
             answer.map_err(|error| self.failure(error, caller))

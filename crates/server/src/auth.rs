@@ -7,6 +7,7 @@ pub(crate) mod fetch;
 mod issuer_keys;
 mod page_key;
 mod principal;
+mod queue_scope;
 mod quotas;
 pub(crate) mod signed;
 
@@ -14,5 +15,6 @@ pub(crate) use certificate::ClientCertificate;
 pub(crate) use issuer_keys::key_set;
 pub(crate) use page_key::PageKey;
 pub(crate) use principal::Principal;
+pub(crate) use queue_scope::QueueScope;
 pub(crate) use quotas::{QuotaGuard, Quotas, REJECTION_DELAY};
 pub(crate) use signed::SignedTokens;

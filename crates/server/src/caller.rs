@@ -23,7 +23,7 @@ use willow_core::RequestId;
 use willow_node::Receipt;
 
 use crate::{
-    auth::Principal,
+    auth::{Principal, QueueScope},
     reply::{self, Failure},
     resources::capacity::Tenant,
 };
@@ -46,6 +46,8 @@ pub(crate) struct Caller {
     pub(crate) hidden: willow_core::command::targets::HiddenTargets,
     /// The fingerprint of its command before its grants narrowed that.
     pub(crate) as_sent: Option<willow_core::command::request::Fingerprint>,
+    /// What it may take, if it is a dequeue that grants have narrowed.
+    pub(crate) takes_from: Option<Arc<QueueScope>>,
     /// The state of access control when the identity was found.
     pub(crate) access: u64,
     /// The path of its endpoint, with the arguments in braces. Empty if it has no endpoint.

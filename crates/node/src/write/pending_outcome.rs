@@ -55,7 +55,13 @@ pub struct PendingOutcome {
 impl PendingOutcome {
     /// Waits for the outcome, but not longer than `patience`. After that, this returns `None`, and the caller can retry its
     /// request. Until it does, but only for [`CALLER_AWAY_MS`], it keeps its position in the wait queue and whatever it is granted.
-    pub async fn within(mut self, patience: Duration) -> Option<Result<(Outcome, Receipt), ProposeError>> {
+    ///
+    /// Once `outdated` is ready, the retry may wait elsewhere, and this wait would not learn of its answer. So it is granted nothing more.
+    pub async fn within(
+        mut self,
+        patience: Duration,
+        outdated: impl Future<Output = ()> + Send + 'static,
+    ) -> Option<Result<(Outcome, Receipt), ProposeError>> {
         let tasks = Arc::clone(&self.tasks);
         if let Some(outcome) = timeout(tasks.as_ref(), patience, &mut self).await {
             return Some(outcome);
@@ -65,7 +71,11 @@ impl PendingOutcome {
         drop(tasks.spawn(Box::pin(async move {
             let granted = async {
                 // The receipt is dropped with this future.
-                let _granted = self.await?;
+                let _granted = tokio::select! {
+                    biased;
+                    granted = self => granted?,
+                    () = outdated => return Ok(()),
+                };
                 std::future::pending::<Result<(), ProposeError>>().await
             };
             futures_util::future::select(std::pin::pin!(granted), sleep).await;

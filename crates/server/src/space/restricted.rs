@@ -1,10 +1,9 @@
 //! Proposes for a caller who may see only some of the resources, and whose grants may change between two attempts or during a wait.
 
-use std::future::pending;
+use std::{future::pending, sync::Arc};
 
 use willow_core::{
     Command, Outcome, Refusal,
-    access::{Directory, Identity, Permission, Scope},
     command::{
         request::Fingerprint,
         targets::{HiddenTargets, Target},
@@ -15,7 +14,7 @@ use willow_core::{
 
 use super::{InSpace, Proposal, erased::ErasedOperation};
 use crate::{
-    auth::Principal,
+    auth::{Principal, QueueScope},
     backend::BoxFuture,
     caller::{Caller, Receipts},
     convert::refusal,
@@ -35,15 +34,16 @@ impl InSpace {
             operation.restrict(&self.visibility().await?)?;
             let mut command = operation.into_command();
             let hidden = self.hidden_among(command.targets()).await?;
-            let caller = Caller { hidden: HiddenTargets::new(&hidden), as_sent, ..caller };
-            let (queue, may_wait) = (dequeued_from(&command).cloned(), command.may_wait());
+            let queue = dequeued_from(&command).cloned();
+            let scope = queue.as_ref().filter(|_| command.may_wait()).and_then(|queue| self.queue_scope(queue));
+            let caller = Caller { hidden: HiddenTargets::new(&hidden), as_sent, takes_from: scope.clone(), ..caller };
             let (receipts, own) = (caller.receipts.clone(), queue.as_ref().map(|_| Receipts::default()));
             let caller = Caller { receipts: own.clone().unwrap_or_else(|| receipts.clone()), ..caller };
             let proposed = tokio::select! {
                 biased;
                 proposed = self.propose_command(command, caller) => proposed,
                 // The retry waits at the same position, with the new scope.
-                () = self.scope_widens(queue.as_ref().filter(|_| may_wait)) => {
+                () = self.scope_widens(scope) => {
                     Err(refusal::problem(Refusal::RightsChanged).into())
                 }
             };
@@ -62,16 +62,16 @@ impl InSpace {
         })
     }
 
-    /// Returns when the caller may take more items from this queue than it could when its request began.
-    async fn scope_widens(&self, queue: Option<&Selector>) {
-        let (Some(queue), Principal::Identity(identity)) = (queue, &self.principal) else { return pending().await };
-        let scope =
-            |it: &Identity| Scope::of(&it.grants, Permission::ItemsTake, Some(self.space_name())).of_queue(queue);
-        let has_changed = |directory: &Directory| {
-            let changed = directory.current(identity).filter(|it| it.grants_changed_ms != identity.grants_changed_ms);
-            changed.is_some_and(|changed| scope(changed).is_wider_than(&scope(identity)))
-        };
-        self.backend.node().await_directory(has_changed).await;
+    fn queue_scope(&self, queue: &Selector) -> Option<Arc<QueueScope>> {
+        let Principal::Identity(identity) = &self.principal else { return None };
+        let (identity, space, queue) = (Arc::clone(identity), self.space_name().into(), queue.clone());
+        Some(Arc::new(QueueScope { identity, space, queue }))
+    }
+
+    /// Returns when the caller may take more items than it could when its request began.
+    async fn scope_widens(&self, scope: Option<Arc<QueueScope>>) {
+        let Some(scope) = scope else { return pending().await };
+        self.backend.node().await_directory(|directory| scope.is_widened(directory)).await;
     }
 
     /// A replay shows a rule or an override as it is now. The rule may have left the scope, or another one may have taken its name.

@@ -128,7 +128,7 @@ impl Endpoint for World {
                 match running.propose_in(space, command, request_id, Caller::default()).await? {
                     Proposed::Done(outcome, receipt) => Ok(Some((outcome, receipt))),
                     Proposed::Waiting(waiting) => match patience {
-                        Some(patience) => waiting.within(patience).await.transpose(),
+                        Some(patience) => waiting.within(patience, std::future::pending()).await.transpose(),
                         None => waiting.await.map(Some),
                     },
                 }

@@ -9,7 +9,7 @@ use super::{
     login::until,
     retries::shop,
 };
-use crate::tests::harness::{Harness, Reply};
+use crate::tests::harness::{CLIENT, Harness, Reply};
 
 /// The tenants of an identity. None stands for all.
 type Tenants = &'static [&'static str];
@@ -256,6 +256,25 @@ async fn a_waiting_dequeue_gets_the_wider_scope_at_its_old_position() {
         let (first, second, ()) = tokio::join!(first, second, widen);
         assert_eq!([first, second].map(|it| it["items"][0]["key_values"]["n"].as_u64()), [Some(1), Some(2)]);
     }
+}
+
+#[tokio::test]
+async fn failure_215_a_dequeue_that_is_widened_between_two_attempts_takes_one_item() {
+    let guarded = shop(true).await;
+    let team = Identity::with(&guarded, &["a"]).await;
+    let (authorization, dequeue) = (format!("Bearer {}", team.token), json!({"request_id": "1", "wait_ms": 300_000}));
+    let headers =
+        [("content-type", "application/json"), CLIENT, ("authorization", &authorization), ("prefer", "wait=1")];
+    let first = guarded.server.send(Method::POST, "/v1/queues/q/dequeue", &headers, dequeue.to_string()).await;
+    assert_eq!(first.json()["code"], "STILL_WAITING");
+    team.grant(TENANTS).await;
+    enqueue(&guarded, &TENANTS[1..]).await;
+    team.post("/v1/queues/q/dequeue", &dequeue).await.ok(200);
+    enqueue(&guarded, &["a"]).await;
+    // The first attempt would keep this item for 15 s.
+    let other = json!({"query": tenant_query("= \"a\""), "wait_ms": 12_000});
+    let taken = guarded.server.post("/v1/queues/q/dequeue", &other).await.ok(200);
+    assert_eq!(taken["items"][0]["key_values"]["tenant"], "a");
 }
 
 #[tokio::test]

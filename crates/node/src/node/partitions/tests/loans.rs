@@ -504,7 +504,7 @@ fn failure_144_an_attempt_whose_caller_has_left_does_not_ask_again() {
         let (increment, request) = (Increment { wait_ms: 1, ..hold(1, 0) }, RequestId::new("polls"));
         let proposed = cluster.node(1).propose_in(shop.space, increment.into(), request, Caller::default()).await;
         let Ok(Proposed::Waiting(waiting)) = proposed else { panic!("it waits for a loan") };
-        assert!(waiting.within(Duration::ZERO).await.is_none());
+        assert!(waiting.within(Duration::ZERO, std::future::pending()).await.is_none());
         sleep_ms(1_000).await;
         shop.try_run(hold(2, 0)).await.is_ok()
     });

@@ -96,10 +96,12 @@ impl Shop {
             Box::pin(async move {
                 let (outcome, receipt) = match proposing.await? {
                     Proposed::Done(outcome, receipt) => (outcome, receipt),
-                    Proposed::Waiting(pending) => match pending.within(Duration::from_millis(patience_ms)).await {
-                        Some(answer) => answer?,
-                        None => return Ok(None),
-                    },
+                    Proposed::Waiting(pending) => {
+                        match pending.within(Duration::from_millis(patience_ms), std::future::pending()).await {
+                            Some(answer) => answer?,
+                            None => return Ok(None),
+                        }
+                    }
                 };
                 receipt.received();
                 Ok(Some(outcome))
