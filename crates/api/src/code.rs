@@ -120,7 +120,7 @@ error_codes! {
     AlreadyExists "ALREADY_EXISTS" 409 Never "The name or the key values are already in use";
     KeyValuesImmutable "KEY_VALUES_IMMUTABLE" 409 Never "Key values are immutable";
     StillWaiting "STILL_WAITING" 202 Soon "The request is still waiting, and keeps its position";
-    WaitCancelled "WAIT_CANCELLED" 409 ByCaller "The wait was cancelled";
+    WaitCancelled "WAIT_CANCELLED" 409 Never "The wait was cancelled";
     // Locker.
     LockHeld "LOCK_HELD" 409 ByCaller "The lock is held";
     LockNotFound "LOCK_NOT_FOUND" 404 Never "The lock has no holders or waiters";

@@ -6,7 +6,6 @@ package policy
 var RetryKinds = map[string]RetryKind{
 	"REQUEST_TIMEOUT":       RetryByCaller,
 	"STILL_WAITING":         RetrySoon,
-	"WAIT_CANCELLED":        RetryByCaller,
 	"LOCK_HELD":             RetryByCaller,
 	"LOCK_MODE_MISMATCH":    RetryByCaller,
 	"LIMIT_REACHED":         RetryByCaller,

@@ -6973,7 +6973,6 @@ class WorkerTask(TypedDict):
 REPEATS: Final[dict[str, str]] = {
     "REQUEST_TIMEOUT": "ByCaller",
     "STILL_WAITING": "Soon",
-    "WAIT_CANCELLED": "ByCaller",
     "LOCK_HELD": "ByCaller",
     "LOCK_MODE_MISMATCH": "ByCaller",
     "LIMIT_REACHED": "ByCaller",

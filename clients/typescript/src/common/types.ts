@@ -5622,7 +5622,6 @@ export interface WorkerTask {
 export const repeats: Record<string, string> = {
   REQUEST_TIMEOUT: "ByCaller",
   STILL_WAITING: "Soon",
-  WAIT_CANCELLED: "ByCaller",
   LOCK_HELD: "ByCaller",
   LOCK_MODE_MISMATCH: "ByCaller",
   LIMIT_REACHED: "ByCaller",
