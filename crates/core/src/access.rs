@@ -34,8 +34,8 @@ pub use people::{Claims, LogIn, has_value};
 pub use permission::{Permission, PermissionSet, Role};
 pub use reach::{Reach, UndoReach};
 pub use scope::Scope;
-pub use token::Proof;
 pub use token::{NewToken, Token, TokenHash};
+pub use token::{Proof, ProofKind};
 pub use token_uses::TokenUse;
 
 use serde::{Deserialize, Serialize};

@@ -186,8 +186,11 @@ impl Command {
         if let Self::OnBehalf(on_behalf) = self.unrouted() { Some(on_behalf.right.identity) } else { None }
     }
 
-    /// See [`OnBehalf::as_sent`].
+    /// See [`Request::as_sent`].
     pub(crate) fn fingerprint_as_sent(&self) -> Option<Fingerprint> {
+        if let Some(read) = self.new_items().next().and_then(|item| item.read_from.as_deref()) {
+            return Some(*read);
+        }
         if let Self::OnBehalf(on_behalf) = self.unrouted() { on_behalf.as_sent } else { None }
     }
 

@@ -19,8 +19,11 @@ use crate::partition_map::ValueHash;
 use crate::{
     CallId, Feature, LogVersion, Outcome, Reply, Request, RequestId, WaiterId,
     access::identity::IdentityNumber,
-    command::{CallerGone, request::Fingerprint},
-    limits,
+    command::{
+        CallerGone,
+        request::{Attempt, Fingerprint},
+    },
+    limits, queue,
     shared_capacity::SharedCapacity,
     table::{Row, Slot, Table},
     time_shift::{Shift, TimeShift, shift_fields},
@@ -139,13 +142,24 @@ impl Dedup {
         }
     }
 
+    /// The answer to an earlier attempt.
+    pub(crate) fn answer_to(&self, attempt: Attempt) -> Option<RecordedAnswer> {
+        let record = self.records.by_key(&attempt.id).filter(|record| record.command == attempt.command)?;
+        if let Answer::Known(bytes) = &record.answer { Some(RecordedAnswer::decode(bytes)) } else { None }
+    }
+
     /// Records the answer to a request that changed something.
     pub(crate) fn record(&mut self, request: &Request, outcome: &Outcome, now_ms: u64, version: LogVersion) {
         let Request { id, command, call, as_sent } = *request;
         let command = as_sent.unwrap_or(command);
+        let known = |answer: RecordedAnswer| Answer::Known(answer.encode(version));
         let (answer, expires_ms) = match outcome {
             Outcome::Waiting(waiter) => (Answer::Waiting(*waiter), 0),
-            outcome => (Answer::Known(RecordedAnswer::of(outcome).encode(version)), expires_ms(id, now_ms)),
+            // A retry may not know the item any more, so the response cannot be derived from its command.
+            Outcome::Queue(queue::Outcome::Enqueued(results)) if as_sent.is_some() && results.len() == 1 => {
+                (known(RecordedAnswer::Whole(Box::new(outcome.clone()))), expires_ms(id, now_ms))
+            }
+            outcome => (known(RecordedAnswer::of(outcome)), expires_ms(id, now_ms)),
         };
         self.insert(
             Record {
@@ -363,7 +377,7 @@ impl Record {
 
     /// Whether it is a dequeue that got no item.
     pub(crate) fn got_nothing(&self) -> bool {
-        let nothing = RecordedAnswer::of(&crate::queue::Outcome::Dequeued(Vec::new()).into());
+        let nothing = RecordedAnswer::of(&queue::Outcome::Dequeued(Vec::new()).into());
         matches!(&self.answer, Answer::Known(bytes) if RecordedAnswer::decode(bytes) == nothing)
     }
 

@@ -48,6 +48,7 @@ use input::Input;
 pub use crate::answer::{Answer, Answered, Lookup, Step};
 pub use crate::declaration::ReadRoute;
 pub use preview_check::PreviewCheck;
+pub use responses::FindEnqueuedCopy;
 
 /// A read that can be sent: it is part of [`Read`], and its reply is part of [`ReadReply`].
 pub trait ReadOperation: Answer + Into<Read> {
@@ -338,6 +339,8 @@ reads! {
     GetWorkers,
     /// What an erasure has to remove.
     FindErasable,
+    /// The response to a retried rerun, or to a retried run of a schedule.
+    FindEnqueuedCopy,
 }
 
 impl Read {
@@ -499,6 +502,7 @@ pub mod isolated;
 pub(crate) mod loans;
 pub(crate) mod partitions;
 mod preview_check;
+mod responses;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transfer;

@@ -13,7 +13,7 @@ use willow_encoding::Layout;
 use super::{
     AccessControl, Grant, Issuer, LastNumber, LogIn, NewToken, Permission, TokenHash, TokenUse,
     identity::{Change, Error, IDENTITIES, Identity, IdentityNumber, Quotas, Right, TOKENS, is_name, too_much},
-    token::Proof,
+    token::{Proof, ProofKind},
     validate::check,
 };
 use crate::{Feature, LogVersion};
@@ -129,6 +129,21 @@ pub struct UpdateIdentity {
     pub quotas: Option<Quotas>,
     /// The name of the identity that does this.
     pub by: Box<str>,
+    /// The kind of proofs that `other_proofs` does not replace.
+    #[serde(rename = "+23 keeps")]
+    pub keeps: Option<ProofKind>,
+}
+
+impl UpdateIdentity {
+    /// The same change with the proofs that it keeps of this identity in `other_proofs`.
+    #[must_use]
+    pub fn with_kept_proofs(mut self, identity: &Identity) -> Self {
+        if let (Some(kind), Some(proofs)) = (self.keeps.take(), &mut self.other_proofs) {
+            proofs.extend(identity.proofs.iter().filter(|proof| proof.kind() == kind).cloned());
+            proofs.sort_by_key(Proof::kind);
+        }
+        self
+    }
 }
 
 impl AccessControl {
@@ -320,7 +335,11 @@ impl AccessControl {
     }
 
     fn update(&mut self, update: UpdateIdentity, now_ms: u64, version: LogVersion) -> Result<Identity, Error> {
-        let UpdateIdentity { name, grants, other_proofs, revoke_tokens, quotas, by } = update;
+        let update = match self.identity(&update.name) {
+            Some(identity) => update.with_kept_proofs(identity),
+            None => update,
+        };
+        let UpdateIdentity { name, grants, other_proofs, revoke_tokens, quotas, by, keeps: _ } = update;
         if grants.is_some() || other_proofs.is_some() || quotas.is_some() {
             self.refuse_person(&name)?;
         }

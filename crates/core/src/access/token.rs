@@ -66,3 +66,24 @@ pub enum Proof {
         claims: BTreeMap<Box<str>, Box<str>>,
     },
 }
+
+/// A variant of [`Proof`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ProofKind {
+    /// See [`Proof::Token`].
+    Token,
+    /// See [`Proof::Certificate`].
+    Certificate,
+    /// See [`Proof::Claims`].
+    Claims,
+}
+
+impl Proof {
+    pub(super) const fn kind(&self) -> ProofKind {
+        match self {
+            Self::Token(_) => ProofKind::Token,
+            Self::Certificate(_) => ProofKind::Certificate,
+            Self::Claims { .. } => ProofKind::Claims,
+        }
+    }
+}

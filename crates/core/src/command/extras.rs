@@ -179,7 +179,7 @@ impl Command {
             && self.new_items().any(|item| item.trace.is_some())
     }
 
-    fn new_items(&self) -> impl Iterator<Item = &queue::NewItem> {
+    pub(super) fn new_items(&self) -> impl Iterator<Item = &queue::NewItem> {
         let (items, one, schedules): (&[_], _, &[_]) = match self.itself() {
             Self::Queue(queue::Command::Enqueue(it)) => (&it.items, None, &[]),
             Self::Queue(queue::Command::EnqueueMap(it)) => (&it.items, it.merge.as_ref().map(|merge| &merge.1), &[]),

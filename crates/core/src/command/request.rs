@@ -6,7 +6,7 @@ use willow_model::bugs::{self, Bug};
 
 use crate::limiter;
 use crate::partition_map::ValueHash;
-use crate::{Command, Feature, LogVersion, access::identity::IdentityNumber, limits, queue};
+use crate::{Command, Feature, LogVersion, Read, access::identity::IdentityNumber, limits, queue};
 
 /// Identifies a command in the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,8 +17,8 @@ pub struct Request {
     pub command: Fingerprint,
     /// The call that brought the request.
     pub call: CallId,
-    /// The hash of the whole command before its caller's grants narrowed it, if that is another one. A retry has the same, even if the
-    /// grants have changed.
+    /// The hash of what the caller has sent, if the server has made another command of it: grants have narrowed it, or its item is a copy.
+    /// A retry has the same, even if the grants or the original have changed.
     #[serde(rename = "+23 as_sent")]
     pub as_sent: Option<Fingerprint>,
 }
@@ -51,6 +51,15 @@ impl Request {
         let client = [[0xFF; 4], last].concat().try_into().unwrap_or(UNNAMED);
         Self { id: RequestId { client, ..id }, command: Fingerprint::default(), call, as_sent: None }
     }
+}
+
+/// A request that may have been sent before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    /// The id of the request.
+    pub id: RequestId,
+    /// The hash with which an earlier attempt was recorded.
+    pub command: Fingerprint,
 }
 
 /// The id of a client's request. It consists of hashes, which are short and cannot be guessed.
@@ -175,6 +184,12 @@ impl Fingerprint {
     pub fn as_sent(command: &Command, request: Option<RequestId>) -> Option<Self> {
         let is_needed = matches!(command, Command::Queue(_)) && request.is_some_and(|id| !id.is_unnamed());
         (is_needed && !bugs::is_on(Bug::RetryNarrowedAnew)).then(|| Self::of(command))
+    }
+
+    /// The fingerprint of a request whose command is built from what `read` returns.
+    #[must_use]
+    pub fn of_read(read: &Read) -> Self {
+        Self(first(blake3::Hasher::new().update(b"read").update(&willow_encoding::to_vec(Layout::Growing, read))))
     }
 
     /// The fingerprint of this command.

@@ -8,6 +8,7 @@ use willow_model::{Id, Key, KeyValues, Kind, Origin, Revision};
 use willow_query::{Filter, Query};
 
 use super::{all_spaces::PartOf, *};
+use crate::command::request::Attempt;
 use crate::limiter::{Check, CheckEntry};
 use crate::partition::{Expectation, HashRange, PartitionCommand, RowPosition, Transfer};
 use crate::{
@@ -308,6 +309,11 @@ fn every_read_and_its_reply_come_through_unchanged() {
         FindEndedItems { items: vec![finished], within: None }.into(),
         GetBulkOperation { queue: queue.clone(), operation: Id::from_u128(1) }.into(),
         CountArchivedLetters { queue: queue.clone(), query: query(), redrives: false }.into(),
+        FindEnqueuedCopy {
+            queue: id_of(&queue),
+            attempt: Attempt { id: crate::RequestId::new("a").unwrap(), command: Default::default() },
+        }
+        .into(),
         GetMeters.into(),
         PlanDeclaration(app()).into(),
         GetApps::default().into(),

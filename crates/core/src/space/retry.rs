@@ -8,7 +8,7 @@ use willow_model::{
 use crate::{
     Command, Feature, Outcome, Refusal, Reply, Space, WaiterId,
     access::UndoReach,
-    command::{CallerGone, CancelRequest},
+    command::{CallerGone, CancelRequest, request::Attempt},
     context::callers::{self, Away},
     dedup::{self, LeftBehind, RecordedAnswer},
     ids::id_of,
@@ -191,6 +191,12 @@ impl Space {
             }
             _ => {}
         }
+    }
+
+    /// The outcome of an earlier attempt, if it was recorded in full.
+    #[must_use]
+    pub fn recorded_outcome(&self, attempt: Attempt) -> Option<Outcome> {
+        if let RecordedAnswer::Whole(outcome) = self.dedup.answer_to(attempt)? { Some(*outcome) } else { None }
     }
 
     /// Answers a retried request from the record. Shows the time that a lease has left now. With the old value, the

@@ -40,7 +40,7 @@ shift_fields! {
     }
     NewItem {
         key_values, data, content_type, options, delay_ms: duration, expires_in_ms: duration, idempotency_key, trace, timing,
-        source, costs, member, declared, on_failure, copy_of,
+        source, costs, member, declared, on_failure, copy_of, read_from,
     }
     Timing { due_ms: wall_time, postpone_max_ms: duration, after, newest_known }
     After { others, ignores_failures, ended, within }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use willow_core::access::{self, Directory, Identity, Right};
 use willow_core::catalogue::{GroupState, NodeState};
-use willow_core::{Command, LogVersion, Outcome, RequestId, SpaceNumber, machine};
+use willow_core::command::request::{Attempt, Fingerprint};
+use willow_core::{Command, Feature, LogVersion, Outcome, RequestId, SpaceNumber, machine};
 use willow_model::bugs::{self, Bug};
 
 use super::{Inner, Node};
@@ -149,7 +150,7 @@ impl Node {
         Box::pin(async move {
             let inner = &self.inner;
             let is_deleted = matches!(command, access::Command::Delete { .. });
-            let command = Command::from(command);
+            let command = Command::from(self.for_older_log(command));
             let command = if let Some(right) = by { command.on_behalf_of(right) } else { command };
             inner.wait_for_version(command.since()).await;
             let before = self.directory();
@@ -168,6 +169,31 @@ impl Node {
             lost.splice(..0, own.filter(|right| right.epoch > 0));
             Ok(AccessChanged { identity, pending: inner.fence_all(&lost).await.into_iter().collect() })
         })
+    }
+
+    /// During an upgrade, the log cannot keep proofs by itself. Then they are those that this node knows.
+    fn for_older_log(&self, command: access::Command) -> access::Command {
+        let is_older = !self.inner.catalogue.has_version(Feature::AddedGrants.since());
+        match command {
+            access::Command::Update(update) if is_older => {
+                let known = self.directory().identities().find(|it| it.name == update.name).cloned();
+                access::Command::Update(known.iter().fold(update, |update, known| update.with_kept_proofs(known)))
+            }
+            command => command,
+        }
+    }
+
+    /// Whether this request has made this change before. Then [`Node::change_access`] only replays the response.
+    ///
+    /// # Errors
+    /// If the catalogue cannot be read.
+    pub fn has_changed_access(
+        &self,
+        command: access::Command,
+        id: RequestId,
+    ) -> BoxFuture<'_, Result<bool, ReadError>> {
+        let attempt = Attempt { id, command: Fingerprint::of(&command.into()) };
+        Box::pin(self.inner.catalogue.read(move |machine| machine.default_space().recorded_outcome(attempt).is_some()))
     }
 }
 

@@ -163,7 +163,8 @@ async fn create(app: &App, file: &Path, administrator: Administrator) -> bool {
         if created.is_ok() {
             let (grants, other_proofs) = (Some(vec![Grant::everything()]), Some(Vec::new()));
             let (name, by) = (name.into(), "".into());
-            let update = UpdateIdentity { name, grants, other_proofs, revoke_tokens: false, quotas: None, by };
+            let update =
+                UpdateIdentity { name, grants, other_proofs, revoke_tokens: false, quotas: None, by, keeps: None };
             created = app.backend.change_access(Command::Update(update), None, None).await;
         }
     }

@@ -10,7 +10,9 @@ use willow_api::{
     queue::DoneReply,
 };
 use willow_core::{
-    access::{self, Command, CreateIdentity, Grant, NewToken, Permission, Quotas, Scope, TokenHash, UpdateIdentity},
+    access::{
+        self, Command, CreateIdentity, Grant, NewToken, Permission, ProofKind, Quotas, Scope, TokenHash, UpdateIdentity,
+    },
     limiter::Selector,
 };
 use willow_model::Origin;
@@ -71,10 +73,14 @@ pub(crate) async fn update_identity(
     let UpdateIdentityRequest { grants, certificates, claims, revoke_tokens, quotas } = body.value;
     let grants = grants.map(to::grants).transpose()?;
     check_grants(&app.principal, grants.as_deref().unwrap_or_default())?;
+    let keeps = match (&certificates, &claims) {
+        (None, Some(_)) => Some(ProofKind::Certificate),
+        (Some(_), None) => Some(ProofKind::Claims),
+        _ => None,
+    };
     let other_proofs = if certificates.is_some() || claims.is_some() {
         check_administrator(&app.principal)?;
-        let now = to::identity(&known, app.backend.now_ms());
-        Some(to::proofs(certificates.unwrap_or(now.certificates), claims.unwrap_or(now.claims))?)
+        Some(to::proofs(certificates.unwrap_or_default(), claims.unwrap_or_default())?)
     } else {
         None
     };
@@ -84,7 +90,7 @@ pub(crate) async fn update_identity(
     let quotas: Option<Quotas> = quotas.map(to::quotas).transpose()?;
     quotas.map_or(Ok(()), |quotas| check_quotas(&app.principal, quotas))?;
     let (name, by) = (name.into(), app.principal.name().into());
-    let update = UpdateIdentity { name, grants, other_proofs, revoke_tokens, quotas, by };
+    let update = UpdateIdentity { name, grants, other_proofs, revoke_tokens, quotas, by, keeps };
     let AccessChanged { identity, pending } = changed(&app, Command::Update(update), &body.caller).await?;
     let identity = identity.ok_or_else(|| Failure::unexpected(&"no identity after a change"))?;
     let (pending_groups, about) = (groups(pending), format!("now: {}", texts(identity.grants.iter())));
@@ -96,8 +102,14 @@ pub(crate) async fn delete_identity(
     Args(name): Args<String>,
     caller: Caller,
 ) -> HandlerResult {
-    check_grants(&app.principal, &find(&app, &name)?.grants)?;
-    let deleted = changed(&app, Command::Delete { name: name.into() }, &caller).await?;
+    let delete = Command::Delete { name: name.as_str().into() };
+    if let Err(failure) = find(&app, &name).and_then(|known| check_grants(&app.principal, &known.grants)) {
+        let Some(id) = caller.request_id else { return Err(failure) };
+        if !app.backend.node().has_changed_access(delete.clone(), id).await.map_err(refusal::read_error)? {
+            return Err(failure);
+        }
+    }
+    let deleted = changed(&app, delete, &caller).await?;
     Ok(reply::json(&DeletedIdentity { pending_groups: groups(deleted.pending) }))
 }
 

@@ -6,6 +6,7 @@ use willow_core::{
         Ack, AwaitResult, CancelItem, Extend, FindEndedItems, GetBulkOperation, GetFinishedItem, GetItem,
         GetItemResult, GetJob, GetJobLogs, Nack, Redrive, Release, Reschedule, Settle, Settling, WatchDeliveries,
     },
+    read::FindEnqueuedCopy,
 };
 
 use super::{NOWHERE, Restrict, Target, Visibility};
@@ -94,6 +95,13 @@ with_filter!(WatchDeliveries, GetItemResult, GetFinishedItem, GetJob, GetJobLogs
 impl Restrict for GetBulkOperation {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         visibility.in_queue(&self.queue, |_| Ok(()))
+    }
+}
+
+/// It shows only the ids that the same identity has been sent before.
+impl Restrict for FindEnqueuedCopy {
+    fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
+        Ok(())
     }
 }
 

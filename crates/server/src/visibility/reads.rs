@@ -17,6 +17,7 @@ use willow_core::{
         QueryChannels, QueryConsumers, QueryDeadLetters, QueryFinishedItems, QueryHistory, QueryItemGroups, QueryItems,
         QueryJobs, QueryQueues, QuerySchedules, WatchDeliveries,
     },
+    read::FindEnqueuedCopy,
 };
 use willow_query::Query;
 
@@ -72,6 +73,7 @@ plain_reads!(
     GetJobLogs,
     GetStats,
     FindEndedItems,
+    FindEnqueuedCopy,
     GetBulkOperation,
     CountArchivedLetters,
 );

@@ -92,8 +92,15 @@ async fn receive(world: &World, rng: &mut StdRng, number: usize) -> Option<Strin
 async fn revoke(world: &World, rng: &mut StdRng, name: &str) -> bool {
     for _ in 0..TRIES {
         let (grants, other_proofs, quotas) = (None, None, None);
-        let update =
-            UpdateIdentity { name: name.into(), grants, other_proofs, revoke_tokens: true, quotas, by: "".into() };
+        let update = UpdateIdentity {
+            name: name.into(),
+            grants,
+            other_proofs,
+            revoke_tokens: true,
+            quotas,
+            by: "".into(),
+            keeps: None,
+        };
         if change(world, rng, access::Command::Update(update)).await.is_some_and(|changed| changed.pending.is_empty()) {
             return true;
         }

@@ -24,7 +24,7 @@ fn create_with(name: &str, role: Role, proofs: Vec<Proof>, token: Option<NewToke
 
 fn update(name: &str) -> UpdateIdentity {
     let (grants, other_proofs, quotas) = (None, None, None);
-    UpdateIdentity { name: name.into(), grants, other_proofs, revoke_tokens: false, quotas, by: "".into() }
+    UpdateIdentity { name: name.into(), grants, other_proofs, revoke_tokens: false, quotas, by: "".into(), keeps: None }
 }
 
 /// Access control with the administrator `root` and the worker `ci`.

@@ -41,7 +41,7 @@ fn grant(role: Role) -> Grant {
 
 fn update(name: &str) -> UpdateIdentity {
     let (grants, other_proofs, quotas) = (None, None, None);
-    UpdateIdentity { name: name.into(), grants, other_proofs, revoke_tokens: false, quotas, by: "".into() }
+    UpdateIdentity { name: name.into(), grants, other_proofs, revoke_tokens: false, quotas, by: "".into(), keeps: None }
 }
 
 /// A provider, and groups with the names of their roles.

@@ -110,6 +110,7 @@ impl NewItem {
             declared: None,
             on_failure: None,
             copy_of: None,
+            read_from: None,
         }
     }
 

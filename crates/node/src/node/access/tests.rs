@@ -37,7 +37,8 @@ fn failure_24_every_node_knows_a_change_soon_after_its_answer() {
         sleep_ms(1_000).await;
 
         let (name, by, revoke_tokens) = ("guest".into(), "".into(), true);
-        let update = UpdateIdentity { name, grants: None, other_proofs: None, revoke_tokens, quotas: None, by };
+        let update =
+            UpdateIdentity { name, grants: None, other_proofs: None, revoke_tokens, quotas: None, by, keeps: None };
         let changed = cluster.node(1).change_access(Command::Update(update), None, None).await.unwrap();
         assert_eq!(changed.pending, []);
         let ended = waiting.await.unwrap().map(|(outcome, _)| outcome);
@@ -82,7 +83,8 @@ fn failure_203_a_restarted_node_does_not_trust_the_rights_that_it_has_stored() {
         sleep_ms(1_000).await;
         cluster.crash(2);
         let (name, by, revoke_tokens) = ("guest".into(), "".into(), true);
-        let update = UpdateIdentity { name, grants: None, other_proofs: None, revoke_tokens, quotas: None, by };
+        let update =
+            UpdateIdentity { name, grants: None, other_proofs: None, revoke_tokens, quotas: None, by, keeps: None };
         cluster.node(1).change_access(Command::Update(update), None, None).await.unwrap();
         cluster.start(2).await;
         let node = cluster.node(3);

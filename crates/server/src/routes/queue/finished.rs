@@ -3,13 +3,13 @@
 use willow_api::{Consistency, ErrorCode, Id, Problem, QueryInput};
 use willow_core::{
     limiter::Selector,
-    queue::{FinishedView, GetFinishedItem, GetJob, ItemView, QueryFinishedItems, QueryJobs},
+    queue::{FinishedView, GetFinishedItem, GetJob, ItemView, NewItem, QueryFinishedItems, QueryJobs},
 };
 use willow_model::{Key, Revision, fields};
 use willow_query::{Filter, Op, Query};
 
 use super::{
-    items::{DataParams, add},
+    items::{DataParams, add_copy},
     payloads,
 };
 use crate::{
@@ -74,17 +74,23 @@ pub(crate) async fn rerun_item(
     Args((Named(queue), item)): Args<(Named, Id)>,
     caller: Caller,
 ) -> HandlerResult {
-    let (view, error) = find(&app, queue.clone(), item, Consistency::Linearizable).await?;
+    let again = again(&app, &queue, item).await;
+    let read = GetFinishedItem { queue: queue.clone(), item, within: Filter::all() };
+    add_copy(&app, queue, (read.into(), again), caller).await
+}
+
+/// The new item of a rerun.
+async fn again(app: &InSpace, queue: &Selector, item: Id) -> Result<NewItem, Failure> {
+    let (view, error) = find(app, queue.clone(), item, Consistency::Linearizable).await?;
     if let Some(error) = error.filter(|_| view.item.payload.is_some()) {
         return Err(Problem::new(ErrorCode::ItemNotFound, format!("the item cannot run again: {error}")).into());
     }
-    let newest =
-        if view.item.options.updatable { Some(check_is_newest(&app, &queue, &view.item).await?) } else { None };
+    let newest = if view.item.options.updatable { Some(check_is_newest(app, queue, &view.item).await?) } else { None };
     let mut again = to::again(view.item);
     if newest.is_some() {
         again.timing.get_or_insert_default().newest_known = newest;
     }
-    add(&app, queue, again, caller).await
+    Ok(again)
 }
 
 /// Refuses an updatable item whose channel has got other data since. A rerun would undo that version, or replace it while it waits.

@@ -12,12 +12,16 @@ use willow_api::{
     queue::DoneReply,
 };
 use willow_core::{
+    Read,
+    command::request::{Attempt, Fingerprint},
+    id_of,
     limiter::Selector,
     limits,
     queue::{
         self, Ack, CancelItem, Delivery, Dequeue, Enqueue, Extend, FindUnknownKeys, GetItem, Nack, NewItem, Order,
         QueryItems, Release, Settle, SettleReply,
     },
+    read::FindEnqueuedCopy,
 };
 use willow_model::fields;
 use willow_query::{Direction, Missing, OrderBy};
@@ -66,14 +70,41 @@ pub(in crate::routes) async fn add(app: &InSpace, queue: Selector, item: NewItem
         },
     )?;
     let done = match only(answers) {
-        Ok(done) => to::enqueued(&done),
+        Ok(done) => done,
         Err(mut failure) => {
             app.hide_limits(std::iter::once(&mut *failure.0)).await?;
             return Err(failure);
         }
     };
+    respond(&done)
+}
+
+fn respond(done: &queue::Enqueued) -> HandlerResult {
+    let done = to::enqueued(done);
     let is_new = done.status == EnqueueStatus::Created;
     Ok(reply::json_with(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &done))
+}
+
+/// Adds the item that was built from the result of `read`. A retry gets the first response, even if that result is different now, or an error.
+pub(super) async fn add_copy(
+    app: &InSpace,
+    queue: Selector,
+    (read, item): (Read, Result<NewItem, Failure>),
+    caller: Caller,
+) -> HandlerResult {
+    let command = Fingerprint::of_read(&read);
+    let (failure, id) = match (item, caller.request_id) {
+        (Ok(item), _) => return add(app, queue, NewItem { read_from: Some(Box::new(command)), ..item }, caller).await,
+        (Err(failure), Some(id)) if !failure.0.code.is_retryable() => (failure, id),
+        (Err(failure), _) => return Err(failure),
+    };
+    let find = FindEnqueuedCopy { queue: id_of(&queue), attempt: Attempt { id, command } };
+    match app.read(find, Consistency::Linearizable).await {
+        Ok(Some(done)) => respond(&done),
+        // During an upgrade, some nodes do not know this read.
+        Err(unknown) if unknown.0.code.is_retryable() && unknown.0.code != ErrorCode::ChangePending => Err(unknown),
+        _ => Err(failure),
+    }
 }
 
 pub(crate) async fn enqueue_item(

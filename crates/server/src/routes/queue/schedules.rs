@@ -9,7 +9,7 @@ use willow_core::limiter::Selector;
 use willow_core::queue::{DeleteSchedule, GetSchedule, PauseSchedule, QuerySchedules};
 use willow_model::{KeyValues, Origin, fields::Fields};
 
-use super::items::add;
+use super::items::add_copy;
 use crate::{
     access::{Allowed, QueuesManage, QueuesRead},
     convert::{self, schedule as to},
@@ -88,8 +88,8 @@ pub(crate) async fn run_schedule(
     body: Body<ScheduleActionRequest>,
 ) -> HandlerResult {
     let read = GetSchedule { queue: queue.clone(), key_values: key_values(&body.value)? };
-    let schedule = app.read(read, Consistency::default()).await?;
-    add(&app, queue, schedule.item, body.caller).await
+    let item = app.read(read.clone(), Consistency::default()).await.map(|schedule| schedule.item);
+    add_copy(&app, queue, (read.into(), item), body.caller).await
 }
 
 fn key_values(request: &ScheduleActionRequest) -> Result<KeyValues, Failure> {

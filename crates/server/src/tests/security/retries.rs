@@ -1,7 +1,8 @@
 //! A caller with a narrow grant gets the first response again, also if its request has removed what it names. No retry takes effect twice.
 
-use http::Method;
+use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use willow_api::ErrorCode;
 
 use super::access::Guarded;
 use crate::tests::harness::CLIENT;
@@ -17,17 +18,63 @@ impl Client<'_> {
     /// Sends a write twice, as if the first response had been lost. Returns that response.
     async fn twice(&mut self, method: Method, path: &str, body: Value) -> Value {
         self.calls += 1;
+        let first = self.resend(method.clone(), path, &body).await;
+        assert!(first.0.is_success(), "{method} {path}: {first:?}");
+        assert_eq!(first, self.resend(method.clone(), path, &body).await, "{method} {path}");
+        first.1
+    }
+
+    /// Sends a request with the id of the last one.
+    async fn resend(&self, method: Method, path: &str, body: &Value) -> (StatusCode, Value) {
         let (authorization, id) = (format!("Bearer {}", self.token), self.calls.to_string());
         let headers =
             [("content-type", "application/json"), CLIENT, ("authorization", &authorization), ("idempotency-key", &id)];
-        let send = async || {
-            let reply = self.guarded.server.send(method.clone(), path, &headers, body.to_string()).await;
-            (reply.status, reply.json())
+        let reply = self.guarded.server.send(method, path, &headers, body.to_string()).await;
+        (reply.status, reply.json())
+    }
+
+    async fn run_schedule_that_changes(&mut self) {
+        let (server, keys) = (&self.guarded.server, json!({"key_values": {"tenant": "a"}}));
+        let set = async |data: &str| {
+            let schedule = json!({"cron": ["0 0 1 1 *"], "item": {"key_values": {"tenant": "a"}, "data": data}});
+            server.put("/v1/queues/q/schedules", &schedule).await.ok(200);
         };
-        let (first, second) = (send().await, send().await);
-        assert!(first.0.is_success(), "{method} {path}: {first:?}");
-        assert_eq!(first, second, "{method} {path}");
-        first.1
+        set("old").await;
+        let run = "/v1/queues/q/schedules/run";
+        let first = (StatusCode::CREATED, self.post(run, keys.clone()).await);
+        set("new").await;
+        assert_eq!(self.resend(Method::POST, run, &keys).await, first);
+        server.post("/v1/queues/q/schedules/delete", &keys).await.ok(200);
+        assert_eq!(self.resend(Method::POST, run, &keys).await, first);
+        let other = self.resend(Method::POST, run, &json!({"key_values": {"tenant": "a", "other": 1}})).await;
+        assert_eq!(other.1["code"], "SCHEDULE_NOT_FOUND");
+        self.calls += 1;
+        assert_eq!(self.resend(Method::POST, run, &keys).await.1["code"], "SCHEDULE_NOT_FOUND");
+    }
+
+    async fn change_and_delete_identity(&mut self) {
+        let (server, path) = (&self.guarded.server, "/v1/access/identities/narrow");
+        let issuer = json!({"url": "https://ci.example", "audience": "willow", "keys_url": "https://127.0.0.1:1/keys"});
+        server.put("/v1/access/issuers/ci", &issuer).await.ok(200);
+        let certificates = json!({"certificates": ["worker"]});
+        let first = (StatusCode::OK, self.twice(Method::PATCH, path, certificates.clone()).await);
+        let claims = json!([{"issuer": "ci", "claims": {"sub": "job"}}]);
+        let both = server.call(Method::PATCH, path, &json!({"claims": claims})).await.ok(200);
+        assert_eq!((&both["certificates"], &both["claims"]), (&certificates["certificates"], &claims));
+        assert_eq!(self.resend(Method::PATCH, path, &certificates).await, first);
+        assert_eq!(self.twice(Method::PATCH, path, json!({"certificates": []})).await["claims"], claims);
+        self.delete(path).await;
+    }
+
+    async fn rerun_item_that_is_dropped(&mut self) {
+        let (server, lease) = (&self.guarded.server, self.take().await);
+        self.post("/v1/queues/q/items/ack", json!({"items": [lease]})).await;
+        let finished = format!("/v1/queues/q/finished-items/{}", text(&lease["item"]));
+        let rerun = format!("{finished}/rerun");
+        let first = (StatusCode::CREATED, self.post(&rerun, Value::Null).await);
+        server.call(Method::PATCH, "/v1/queues/q", &json!({"keep_results_ms": 0})).await.ok(200);
+        server.call(Method::GET, &finished, &Value::Null).await.problem(ErrorCode::ItemNotFound);
+        assert_eq!(self.resend(Method::POST, &rerun, &Value::Null).await, first);
     }
 
     async fn post(&mut self, path: &str, body: Value) -> Value {
@@ -125,5 +172,24 @@ async fn failure_201_a_retry_is_replayed_although_its_target_is_gone() {
         }
         let acked = server.post("/v1/queues/q/items/ack", &json!({"items": [foreign]})).await.ok(200);
         assert!(acked["results"][0]["error"].is_null(), "the hidden item was touched: {acked}");
+    }
+}
+
+#[tokio::test]
+async fn failure_216_a_retry_is_replayed_although_its_command_was_built_from_what_has_changed() {
+    for (is_partitioned, is_tenant) in [(false, true), (true, true), (false, false), (true, false)] {
+        let guarded = shop(is_partitioned).await;
+        guarded.server.call(Method::PATCH, "/v1/queues/q", &json!({"keep_results_ms": 3_600_000})).await.ok(200);
+        let grant = json!({"allow": ["operator"], "space": "shop", "where": "tenant = \"a\""});
+        let narrow = guarded.add("narrow", grant).await;
+        let token = if is_tenant { narrow } else { guarded.admin.clone() };
+        let mut client = Client { guarded: &guarded, token, calls: 0 };
+        client.rerun_item_that_is_dropped().await;
+        client.run_schedule_that_changes().await;
+        let left = guarded.server.post("/v1/queues/q/dequeue", &json!({"max_items": 9})).await.ok(200);
+        assert_eq!(left["items"].as_array().map(Vec::len), Some(2), "{left}");
+        if !is_tenant {
+            client.change_and_delete_identity().await;
+        }
     }
 }
