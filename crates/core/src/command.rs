@@ -188,8 +188,8 @@ impl Command {
 
     /// See [`Request::as_sent`].
     pub(crate) fn fingerprint_as_sent(&self) -> Option<Fingerprint> {
-        if let Some(read) = self.new_items().next().and_then(|item| item.read_from.as_deref()) {
-            return Some(*read);
+        if let Some(original) = self.new_items().next().and_then(|item| item.read_from.as_deref()) {
+            return Some(Fingerprint::of_copy(*original));
         }
         if let Self::OnBehalf(on_behalf) = self.unrouted() { on_behalf.as_sent } else { None }
     }

@@ -6,7 +6,7 @@ use willow_model::bugs::{self, Bug};
 
 use crate::limiter;
 use crate::partition_map::ValueHash;
-use crate::{Command, Feature, LogVersion, Read, access::identity::IdentityNumber, limits, queue};
+use crate::{Command, Feature, LogVersion, access::identity::IdentityNumber, limits, queue};
 
 /// Identifies a command in the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -186,10 +186,10 @@ impl Fingerprint {
         (is_needed && !bugs::is_on(Bug::RetryNarrowedAnew)).then(|| Self::of(command))
     }
 
-    /// The fingerprint of a request whose command is built from what `read` returns.
+    /// The fingerprint of a request that enqueues a copy: see [`queue::NewItem::read_from`].
     #[must_use]
-    pub fn of_read(read: &Read) -> Self {
-        Self(first(blake3::Hasher::new().update(b"read").update(&willow_encoding::to_vec(Layout::Growing, read))))
+    pub fn of_copy(original: willow_model::Id) -> Self {
+        Self(first(blake3::Hasher::new().update(b"copy").update(&willow_encoding::to_vec(Layout::Fixed, &original))))
     }
 
     /// The fingerprint of this command.

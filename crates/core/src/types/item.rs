@@ -53,10 +53,10 @@ pub struct NewItem {
     /// The item that it is restored from. Such a copy never replaces a waiting item, whose data is newer.
     #[serde(rename = "+22 copy_of")]
     pub copy_of: Option<Box<Id>>,
-    /// The read that the server has built it from: of a schedule, or of a finished item. A retry is recognized by this, because the read may
-    /// return something else then. It is not in the log: see [`crate::Request::as_sent`].
+    /// What the server has built it from: a finished item, or the channel of a schedule. A retry is recognized by this, because the item may
+    /// be another one then. It is not in the log.
     #[serde(skip)]
-    pub read_from: Option<Box<crate::command::request::Fingerprint>>,
+    pub read_from: Option<Box<Id>>,
 }
 
 impl NewItem {

@@ -75,8 +75,7 @@ pub(crate) async fn rerun_item(
     caller: Caller,
 ) -> HandlerResult {
     let again = again(&app, &queue, item).await;
-    let read = GetFinishedItem { queue: queue.clone(), item, within: Filter::all() };
-    add_copy(&app, queue, (read.into(), again), caller).await
+    add_copy(&app, queue, item, again, caller).await
 }
 
 /// The new item of a rerun.

@@ -12,7 +12,6 @@ use willow_api::{
     queue::DoneReply,
 };
 use willow_core::{
-    Read,
     command::request::{Attempt, Fingerprint},
     id_of,
     limiter::Selector,
@@ -85,20 +84,21 @@ fn respond(done: &queue::Enqueued) -> HandlerResult {
     Ok(reply::json_with(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &done))
 }
 
-/// Adds the item that was built from the result of `read`. A retry gets the first response, even if that result is different now, or an error.
+/// Adds the item that was built from `original`. A retry gets the first response, even if that has changed or is gone.
 pub(super) async fn add_copy(
     app: &InSpace,
     queue: Selector,
-    (read, item): (Read, Result<NewItem, Failure>),
+    original: Id,
+    item: Result<NewItem, Failure>,
     caller: Caller,
 ) -> HandlerResult {
-    let command = Fingerprint::of_read(&read);
     let (failure, id) = match (item, caller.request_id) {
-        (Ok(item), _) => return add(app, queue, NewItem { read_from: Some(Box::new(command)), ..item }, caller).await,
+        (Ok(item), _) => return add(app, queue, NewItem { read_from: Some(Box::new(original)), ..item }, caller).await,
         (Err(failure), Some(id)) if !failure.0.code.is_retryable() => (failure, id),
         (Err(failure), _) => return Err(failure),
     };
-    let find = FindEnqueuedCopy { queue: id_of(&queue), attempt: Attempt { id, command } };
+    let find =
+        FindEnqueuedCopy { queue: id_of(&queue), attempt: Attempt { id, command: Fingerprint::of_copy(original) } };
     match app.read(find, Consistency::Linearizable).await {
         Ok(Some(done)) => respond(&done),
         // During an upgrade, some nodes do not know this read.

@@ -5,9 +5,9 @@ use willow_api::{
     queue::DoneReply,
     schedule::{ScheduleActionRequest, SetScheduleRequest},
 };
-use willow_core::limiter::Selector;
 use willow_core::queue::{DeleteSchedule, GetSchedule, PauseSchedule, QuerySchedules};
-use willow_model::{KeyValues, Origin, fields::Fields};
+use willow_core::{id_of, limiter::Selector};
+use willow_model::{Id, KeyValues, Kind, Origin, fields::Fields};
 
 use super::items::add_copy;
 use crate::{
@@ -88,8 +88,9 @@ pub(crate) async fn run_schedule(
     body: Body<ScheduleActionRequest>,
 ) -> HandlerResult {
     let read = GetSchedule { queue: queue.clone(), key_values: key_values(&body.value)? };
-    let item = app.read(read.clone(), Consistency::default()).await.map(|schedule| schedule.item);
-    add_copy(&app, queue, (read.into(), item), body.caller).await
+    let channel = Id::derive(Kind::Channel, Some(id_of(&queue)), read.key_values.as_bytes());
+    let item = app.read(read, Consistency::default()).await.map(|schedule| schedule.item);
+    add_copy(&app, queue, channel, item, body.caller).await
 }
 
 fn key_values(request: &ScheduleActionRequest) -> Result<KeyValues, Failure> {
