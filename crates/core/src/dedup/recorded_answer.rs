@@ -134,6 +134,12 @@ impl RecordedAnswer {
         }
     }
 
+    /// The session that the request has started without a lock.
+    pub(crate) fn session(&self) -> Option<locker::SessionId> {
+        let Self::Whole(outcome) = self else { return None };
+        if let Outcome::Lock(locker::Outcome::Session(started)) = &**outcome { Some(started.session) } else { None }
+    }
+
     /// What stays of the answer if the grant in it is taken back. `None` if nothing does, so that a retry is done afresh.
     pub(crate) fn without_grant(&self) -> Option<Self> {
         if let Self::Settled(results, _) = self { Some(Self::Settled(results.clone(), vec![])) } else { None }

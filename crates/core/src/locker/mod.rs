@@ -112,6 +112,16 @@ impl Locker {
         self.locks.by_key(&lock).map(|lock| &lock.key_values)
     }
 
+    /// The key values of the locks that a session holds. `None` if it has ended.
+    pub(crate) fn locks_held_by(
+        &self,
+        session: SessionId,
+        now_ms: u64,
+    ) -> Option<impl Iterator<Item = &willow_model::KeyValues>> {
+        let session = self.session(self.live_session(session, now_ms).ok()?);
+        Some(session.held.iter().map(|lock| &self.lock(*lock).key_values))
+    }
+
     /// Number of sessions.
     #[must_use]
     pub fn sessions(&self) -> usize {

@@ -135,7 +135,9 @@ impl Space {
                     Some(reach) => self.part_within(recorded, reach),
                     None => Some(recorded),
                 };
-                allowed.inspect(|it| self.take_back(it)).is_some_and(|it| it.is_grant())
+                let is_left = allowed.as_ref().is_some_and(|it| self.has_grant_left(it));
+                allowed.inspect(|it| self.take_back(it));
+                is_left
             }
             None => false,
         };
@@ -153,8 +155,26 @@ impl Space {
         self.queues.end_wait(waiter, Err(why), &mut self.cx);
     }
 
+    /// Whether there is something to take back. A session may have moved to a partition with its first lock.
+    fn has_grant_left(&self, recorded: &RecordedAnswer) -> bool {
+        let is_nothing = match recorded {
+            RecordedAnswer::Dequeued(deliveries) => deliveries.is_empty(),
+            recorded => {
+                recorded.session().is_some_and(|session| self.locker.locks_held_by(session, self.cx.now_ms).is_none())
+            }
+        };
+        recorded.is_grant() && !(is_nothing && self.cx.has(Feature::AddedGrants))
+    }
+
     /// The part of an answer that its caller may still give back, if there is one.
     fn part_within(&mut self, mut recorded: RecordedAnswer, reach: &UndoReach) -> Option<RecordedAnswer> {
+        if let Some(locks) = recorded.session().and_then(|session| self.locker.locks_held_by(session, self.cx.now_ms)) {
+            // A session with more locks than one request can take stays, because testing them all would take long.
+            let locks: Vec<_> = locks.take(limits::LOCKS_PER_ACQUIRE + 1).collect();
+            self.cx.work.spend(locks.len() * reach.locks.rows_per_test());
+            let is_within = locks.iter().all(|key_values| reach.locks.contains(None, key_values));
+            return (is_within && locks.len() <= limits::LOCKS_PER_ACQUIRE).then_some(recorded);
+        }
         let is_left = match &mut recorded {
             RecordedAnswer::Whole(outcome) => {
                 let Outcome::Lock(locker::Outcome::Acquired(acquired)) = &mut **outcome else { return Some(recorded) };

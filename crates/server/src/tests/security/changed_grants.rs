@@ -339,3 +339,25 @@ async fn waits_without_credentials_end_when_access_control_is_enabled() {
     taken.problem(ErrorCode::RightsChanged);
     read.problem(ErrorCode::RightsChanged);
 }
+
+#[tokio::test]
+async fn failure_218_the_cancellation_of_a_session_frees_no_lock_that_is_out_of_scope() {
+    for is_partitioned in [false, true] {
+        let guarded = shop(is_partitioned).await;
+        let (server, team) = (&guarded.server, Identity::with(&guarded, &["a", "b"]).await);
+        for tenant in ["a", "b"] {
+            let session = team.post("/v1/sessions", &json!({"request_id": tenant})).await.ok(201)["session"].take();
+            team.post("/v1/locks", &json!({"key_values": {"tenant": tenant}, "session": session})).await.ok(200);
+        }
+        team.post("/v1/queues/q/dequeue", &json!({"request_id": "empty"})).await.ok(200);
+        team.grant(&["a"]).await;
+        let cancel =
+            async |id| team.post("/v1/requests/cancel", &json!({"request_id": id})).await.ok(200)["undone"] == true;
+        for (tenant, is_undone) in [("a", !is_partitioned), ("b", false)] {
+            assert_eq!(cancel(tenant).await, is_undone, "{tenant}");
+            let taken = server.post("/v1/locks", &json!({"key_values": {"tenant": tenant}})).await;
+            assert_eq!(taken.status.is_success(), is_undone, "{tenant}");
+        }
+        assert!(!cancel("empty").await);
+    }
+}
