@@ -48,6 +48,7 @@ pub struct AccessControl {
     pub(crate) identities: Table<Identity>,
     pub(crate) issuers: Table<Issuer>,
     pub(crate) last_number: Table<LastNumber>,
+    pub(crate) changes: Table<Changes>,
     /// See [`AccessControl::state`]. Derived.
     state: u64,
 }
@@ -55,6 +56,15 @@ pub struct AccessControl {
 /// The last number that was given to an identity. There is one row at most.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastNumber(IdentityNumber);
+
+/// See [`AccessControl::changes`]. There is one row at most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Changes(u64);
+
+impl Row for Changes {
+    type Key = ();
+    fn key(&self) {}
+}
 
 impl Row for LastNumber {
     type Key = ();

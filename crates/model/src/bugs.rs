@@ -330,6 +330,8 @@ pub enum Bug {
     StoredRightsAfterTimeout,
     /// A node that was paused goes by its old identities until the leader's next message.
     PausedNodeTrustsRights,
+    /// A node that cannot reach the leader of the catalogue goes by its old identities, although the others have newer ones.
+    CutOffNodeTrustsRights,
 }
 
 impl Bug {

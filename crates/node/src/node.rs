@@ -136,8 +136,8 @@ struct Inner {
     awake_ms: std::sync::atomic::AtomicU64,
     /// Notifies all its waiters when the directory is replaced.
     directory_changed: Notify,
-    /// The last [contact](Group::contacts) with the catalogue in which the directory has caught up. 0 if it is still the stored one.
-    directory_contact: std::sync::atomic::AtomicU64,
+    /// How far the directory is known to be current.
+    confirmations: access::Confirmations,
     /// The new space of each queue that has moved, by its old space and its id. From the catalogue.
     moved_queues: RwLock<BTreeMap<(SpaceNumber, Id), SpaceNumber>>,
     /// Notified when a space has to move.

@@ -70,6 +70,11 @@ pub(crate) const fn is_about_this_node(permission: Permission) -> bool {
     matches!(permission, Permission::ClusterRead | Permission::MetricsRead)
 }
 
+/// The refusal of a node that cannot verify the rights of its caller.
+fn unverified(detail: &str) -> Failure {
+    Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(1000)).into()
+}
+
 /// The server's state.
 #[derive(Debug)]
 pub(crate) struct App {
@@ -281,8 +286,8 @@ impl App {
         }
     }
 
-    /// If this node was stopped or cut off for a moment, the caller may have lost rights in the meantime. So this asks the leader.
-    /// Without a leader, only stale reads are possible. [`App::check_reader`] limits them.
+    /// Refuses what a node that is out of service cannot do. What it says about itself has no [confirmed rights](App::catch_up_on_rights),
+    /// so any sign of a revocation counts.
     ///
     /// `permission` is the one that the call needs.
     pub(crate) async fn confirm_rights(
@@ -294,21 +299,11 @@ impl App {
         if let Some(outage) = self.backend.outage() {
             return if is_about_this_node { Ok(()) } else { Err(refusal::unavailable(&outage).into()) };
         }
-        if !matches!(principal, Principal::Identity(_)) || self.backend.has_new_directory() {
-            return Ok(());
+        let is_unconfirmed = is_about_this_node && !self.backend.has_new_directory();
+        if is_unconfirmed && self.backend.node().knows_of_revocation(principal.right()).await {
+            return Err(refusal::problem(Refusal::RightsChanged).into());
         }
-        let newest = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory())).await;
-        // A node with a broken disk sends calls on to the leader, which does not check the callers. So the node must know
-        // their rights.
-        if !is_about_this_node
-            && !matches!(newest, Ok(Ok(())))
-            && let Health::ReadOnly(why) = self.backend.health()
-            && !matches!(why, Unavailable::NoLeader | Unavailable::Removed)
-        {
-            return Err(refusal::unavailable(&why).into());
-        }
-        let is_outdated = principal.is_outdated(&self.backend.directory());
-        if is_outdated { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
+        Ok(())
     }
 
     /// Runs a read that waits. Like the wait of a command, it is aborted if its caller loses rights meanwhile.
@@ -337,10 +332,7 @@ impl App {
         };
         // No log refuses a caller without credentials. And if this node was paused or cut off, the result may be the first news.
         if matches!(principal, Principal::Unrestricted) && !self.backend.has_new_directory() {
-            let _unless_late = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory())).await;
-            if self.backend.is_directory_behind() {
-                Box::pin(self.catch_up_on_rights(Source::Replica)).await?;
-            }
+            Box::pin(self.catch_up_on_rights(Source::Replica)).await?;
         }
         result
             .filter(|_| !self.has_lost_rights(principal))
@@ -385,7 +377,7 @@ impl App {
         let source = if self.backend.outage().is_some() { Source::Public } else { source };
         let may_go_on = match source {
             Source::Public | Source::ThisNode => {
-                let _unless_late = tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory()).await;
+                let _unless_late = tokio::time::timeout(REFRESH_TIMEOUT, self.backend.catch_up_on_rights(true)).await;
                 source == Source::Public || !self.backend.node().lacks_directory()
             }
             Source::Replica | Source::Leader => {
@@ -395,8 +387,13 @@ impl App {
         if may_go_on {
             return Ok(());
         }
-        let why = if let Health::ReadOnly(why) = self.backend.health() { why } else { Unavailable::NoLeader };
-        Err(refusal::unavailable(&why).into())
+        match self.backend.health() {
+            Health::ReadOnly(why) if why != Unavailable::NoLeader => Err(refusal::unavailable(&why).into()),
+            _ if self.backend.node().has_missed_change() => Err(unverified(
+                "this node has missed a change of identities, and cannot reach the leader of the catalogue; use another node",
+            )),
+            _ => Err(refusal::unavailable(&Unavailable::NoLeader).into()),
+        }
     }
 
     /// Refuses a read if this node cannot know whether its caller still has its rights. A write needs no such check, because its group
@@ -420,9 +417,9 @@ impl App {
         if !self.is_cut_off() {
             return Ok(());
         }
-        let detail = "this node has no contact with the others, and cannot verify whether you may still read this; use \
-             another node";
-        Err(Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(1000)).into())
+        Err(unverified(
+            "this node has no contact with the others, and cannot verify whether you may still read this; use another node",
+        ))
     }
 
     /// Fetches the keys of an issuer again.

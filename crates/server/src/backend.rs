@@ -42,11 +42,6 @@ pub(crate) trait Backend: std::fmt::Debug + Send + Sync + 'static {
         self.node().has_new_directory()
     }
 
-    /// See [`Node::is_directory_behind`].
-    fn is_directory_behind(&self) -> bool {
-        self.node().is_directory_behind()
-    }
-
     /// See [`Node::catch_up_on_rights`].
     fn catch_up_on_rights(&self, is_stale_read: bool) -> BoxFuture<'_, Result<(), ReadError>> {
         self.node().catch_up_on_rights(is_stale_read)

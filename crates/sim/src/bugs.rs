@@ -178,6 +178,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::RetryNarrowedAnew
         | Bug::StoredRightsAfterTimeout
         | Bug::PausedNodeTrustsRights
+        | Bug::CutOffNodeTrustsRights
         | Bug::ContactConfirmsRights
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes

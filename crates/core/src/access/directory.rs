@@ -22,6 +22,8 @@ pub struct Directory {
     pub is_on: bool,
     /// See [`AccessControl::state`].
     pub state: u64,
+    /// See [`AccessControl::changes`].
+    pub changes: u64,
     /// The issuers of signed claims.
     pub issuers: Vec<Issuer>,
     /// See [`AccessControl::fences`].
@@ -44,7 +46,8 @@ impl Directory {
     #[must_use]
     pub fn of(access: &AccessControl) -> Self {
         let (issuers, fences) = (access.issuers().cloned().collect(), access.fences().collect());
-        let mut directory = Self { is_on: access.is_on(), state: access.state(), issuers, fences, ..Self::default() };
+        let (state, changes) = (access.state(), access.changes());
+        let mut directory = Self { is_on: access.is_on(), state, changes, issuers, fences, ..Self::default() };
         directory.issuers.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         directory.identities = access.identities().cloned().map(Arc::new).collect();
         directory.identities.sort_unstable_by(|one, other| one.name.cmp(&other.name));

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
 
 use super::{
-    AccessControl, Grant, Issuer, LastNumber, LogIn, NewToken, Permission, TokenHash, TokenUse,
+    AccessControl, Changes, Grant, Issuer, LastNumber, LogIn, NewToken, Permission, TokenHash, TokenUse,
     identity::{Change, Error, IDENTITIES, Identity, IdentityNumber, Quotas, Right, TOKENS, is_name, too_much},
     token::{Proof, ProofKind},
     validate::check,
@@ -229,6 +229,12 @@ impl AccessControl {
         self.state
     }
 
+    /// Counts the changes since version 23 of the log. Unlike [`AccessControl::state`], it tells which of two nodes has missed one.
+    #[must_use]
+    pub fn changes(&self) -> u64 {
+        self.changes.by_key(&()).map_or(0, |changes| changes.0)
+    }
+
     /// After a restore, the state must differ from that of all other tables.
     pub(crate) fn rebuild(&mut self) {
         let mut hasher = blake3::Hasher::new();
@@ -238,6 +244,7 @@ impl AccessControl {
         for issuer in self.issuers() {
             hasher.update(&willow_encoding::to_vec(Layout::Growing, issuer));
         }
+        hasher.update(&self.changes().to_le_bytes());
         let mut state = [0; 8];
         hasher.finalize_xof().fill(&mut state);
         self.state = u64::from_le_bytes(state);
@@ -251,7 +258,17 @@ impl AccessControl {
         version: LogVersion,
     ) -> Result<Option<Identity>, Error> {
         // Each node makes a new directory then. The uses of tokens are not worth one.
-        self.state = self.state.wrapping_add(u64::from(!matches!(command, Command::NoteUses(_))));
+        let is_change = !matches!(command, Command::NoteUses(_));
+        self.state = self.state.wrapping_add(u64::from(is_change));
+        let identity = self.execute(command, now_ms, version)?;
+        if is_change && version.has(Feature::AddedGrants) {
+            let before = self.changes.slot(&()).and_then(|slot| self.changes.remove(slot));
+            self.changes.insert(Changes(before.map_or(0, |changes| changes.0) + 1));
+        }
+        Ok(identity)
+    }
+
+    fn execute(&mut self, command: Command, now_ms: u64, version: LogVersion) -> Result<Option<Identity>, Error> {
         let identity = match command {
             Command::Create(create) => self.create(create, now_ms)?,
             Command::Update(update) => self.update(update, now_ms, version)?,

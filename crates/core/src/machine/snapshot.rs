@@ -388,6 +388,7 @@ impl Space {
             (51, &mut self.access.issuers),
             (52, &mut self.access.last_number),
             (53, &mut self.fences.0),
+            (54, &mut self.access.changes),
             (72, &mut self.partition),
             (73, &mut self.home.state),
             (74, &mut self.home.definitions),

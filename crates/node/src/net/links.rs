@@ -21,6 +21,19 @@ pub(crate) struct Pong {
     pub(crate) may_lead: bool,
     /// The nodes that answer it, each with its distance in ms.
     pub(crate) distances: Vec<(NodeId, u64)>,
+    #[serde(rename = "+23 access")]
+    pub(crate) access: Option<KnownAccess>,
+}
+
+/// How well a node knows the identities.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KnownAccess {
+    /// See [`willow_core::access::Directory::changes`].
+    pub(crate) changes: u64,
+    /// Whether it has every change that it has helped to commit. After a restart or a loss of data, it may not.
+    pub(crate) is_witness: bool,
+    /// Whether it is in contact with the leader of the catalogue, or as that leader with a majority.
+    pub(crate) has_contact: bool,
 }
 
 #[derive(Debug, Default)]

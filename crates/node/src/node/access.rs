@@ -1,13 +1,16 @@
 //! Access control. The catalogue has the identities, and every node has the catalogue. So each node checks its own callers.
 
+mod witnesses;
+
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use willow_core::access::{self, Directory, Identity, Right};
-use willow_core::catalogue::{GroupState, NodeState};
+use willow_core::catalogue::GroupState;
 use willow_core::command::request::{Attempt, Fingerprint};
 use willow_core::{Command, Feature, LogVersion, Outcome, RequestId, SpaceNumber, machine};
 use willow_model::bugs::{self, Bug};
@@ -16,11 +19,11 @@ use super::{Inner, Node};
 use crate::group::Group;
 use crate::group::destination::Destination;
 use crate::group::leader::LEADER_TIMEOUT_MS;
-use crate::net::transport::Lane;
-use crate::net::wire::Call;
 use crate::runtime::tasks::timeout;
 use crate::write::caller::Caller;
-use crate::{GroupId, NodeId, ProposeError, ReadError};
+use crate::{GroupId, ProposeError, ReadError};
+
+pub(super) use witnesses::Confirmations;
 
 /// The pause between two looks at the version of a new log, in ms.
 const VERSION_PAUSE_MS: u64 = 20;
@@ -82,28 +85,45 @@ impl Node {
     /// Whether this node has not even caught up to its own entry into the cluster. It cannot know whether access control is on.
     #[must_use]
     pub fn lacks_directory(&self) -> bool {
-        let inner = &self.inner;
-        self.is_directory_behind() && !self.directory().is_on && inner.records().iter().all(|it| it.node != inner.id.0)
+        self.inner.lacks_directory()
     }
 
-    /// Waits until a node whose directory is behind may identify the caller of a request. It goes on with what it knows only if the
-    /// catalogue has no leader. And what it has stored before its start is enough only for a stale read, because it may be of any age.
+    /// Waits until a node without a [new directory](Node::has_new_directory) may identify the caller of a request: the leader has sent what
+    /// is missing, or the other nodes know of no further change.
     ///
     /// # Errors
     /// If the node must not serve the request.
     pub fn catch_up_on_rights(&self, is_stale_read: bool) -> BoxFuture<'_, Result<(), ReadError>> {
         Box::pin(async move {
             let inner = &self.inner;
-            let limit = Duration::from_millis(CATCH_UP_MS);
-            if matches!(timeout(inner.tasks.as_ref(), limit, self.refresh_directory()).await, Some(Ok(()))) {
-                return Ok(());
+            let until_ms = inner.catalogue.clock.monotonic_ms().saturating_add(2 * CATCH_UP_MS);
+            let mut by_witnesses = pin!(inner.confirm_by_witnesses(is_stale_read));
+            let refreshed = tokio::select! {
+                biased;
+                refreshed = inner.refresh_directory() => refreshed,
+                confirmed = &mut by_witnesses => return confirmed,
+            };
+            let Err(error) = refreshed else { return Ok(()) };
+            // A node with a broken disk knows at once that it cannot follow the leader.
+            let left = Duration::from_millis(until_ms.saturating_sub(inner.catalogue.clock.monotonic_ms()));
+            timeout(inner.tasks.as_ref(), left, by_witnesses).await.unwrap_or(Err(error))
+        })
+    }
+
+    /// Whether another node has reported a change of identities that this one lacks.
+    #[must_use]
+    pub fn has_missed_change(&self) -> bool {
+        self.inner.has_heard_of_change()
+    }
+
+    /// Whether this node has evidence that a caller has lost these rights, although its directory may not say so. `None` is a caller
+    /// without credentials. This asks nobody.
+    pub fn knows_of_revocation(&self, right: Option<Right>) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            match right {
+                Some(right) => self.inner.data.read_stale(|machine| machine.is_fenced(right)).await,
+                None => self.has_missed_change(),
             }
-            let knows_enough =
-                inner.directory_contact.load(Ordering::SeqCst) > 0 || is_stale_read && !self.lacks_directory();
-            if knows_enough && !inner.catalogue.has_contact() || bugs::is_on(Bug::StoredRightsAfterTimeout) {
-                return Ok(());
-            }
-            self.refresh_directory().await
         })
     }
 
@@ -160,7 +180,7 @@ impl Node {
             inner.catalogue.propose(next.into(), None, Caller::default()).await?.outcome().await?;
             let unread = |error: ReadError| ProposeError::OutcomeUnknown { reason: error.to_string() };
             self.refresh_directory().await.map_err(unread)?;
-            inner.outwait_silent_nodes().await;
+            inner.spread_changes().await;
             let identity = if let Outcome::Identity(identity) = changed { Some(*identity) } else { None };
             // If the request was retried, the node that had it first may not have got this far.
             let own = identity.as_ref().map(|it| if is_deleted { it.right.deleted() } else { it.right });
@@ -309,18 +329,18 @@ impl Inner {
         self.awake_ms.store(self.catalogue.clock.monotonic_ms(), Ordering::SeqCst);
     }
 
-    /// Waits until each other node has answered, is down, or has been silent for so long that it will not trust its directory.
-    async fn outwait_silent_nodes(&self) {
-        let others = self.records().into_iter().filter(|it| it.state != NodeState::Removed && it.node != self.id.0);
-        let ping = |node| {
-            let limit = Duration::from_millis(PAUSE_MS);
-            self.peers.call_within(limit, node, GroupId::CATALOGUE, Lane::Urgent, Call::Ping)
-        };
-        join_all(others.map(|record| ping(NodeId(record.node)))).await;
+    /// What it has stored before its start may be of any age.
+    fn has_caught_up_once(&self) -> bool {
+        self.confirmations.contact.load(Ordering::SeqCst) > 0
+    }
+
+    fn lacks_directory(&self) -> bool {
+        let is_on = self.directory.read().is_on;
+        self.is_directory_behind() && !is_on && self.records().iter().all(|it| it.node != self.id.0)
     }
 
     fn is_directory_behind(&self) -> bool {
-        (self.was_paused() || self.directory_contact.load(Ordering::SeqCst) < self.catalogue.contacts())
+        (self.was_paused() || self.confirmations.contact.load(Ordering::SeqCst) < self.catalogue.contacts())
             && !self.catalogue.leader.is_this_node_alone()
             && !bugs::is_on(Bug::ContactConfirmsRights)
     }
@@ -329,13 +349,13 @@ impl Inner {
         let contact = self.catalogue.contacts();
         self.catalogue.read(|_| ()).await?;
         self.update_directory();
-        self.directory_contact.fetch_max(contact, Ordering::SeqCst);
+        self.confirmations.contact.fetch_max(contact, Ordering::SeqCst);
         Ok(())
     }
 
     /// Catches up without waiting for a request, which may come only when the catalogue has no leader any more.
     pub(super) async fn keep_directory_current(&self) {
-        let is_behind = self.directory_contact.load(Ordering::SeqCst) < self.catalogue.contacts();
+        let is_behind = self.confirmations.contact.load(Ordering::SeqCst) < self.catalogue.contacts();
         if is_behind
             && self.catalogue.has_contact()
             && let Err(error) = self.refresh_directory().await

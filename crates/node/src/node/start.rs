@@ -85,7 +85,7 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         moved_queues: RwLock::default(),
         directory: RwLock::default(),
         directory_changed: tokio::sync::Notify::new(),
-        directory_contact: 0.into(),
+        confirmations: super::access::Confirmations::default(),
         awake_ms: 0.into(),
         moves_wanted: Arc::default(),
         groups_changed: Arc::default(),

@@ -6,7 +6,7 @@ use willow_core::Refusal;
 
 use super::identify::{Unidentified, identify};
 use crate::{
-    app::App,
+    app::{App, Source},
     auth::{ClientCertificate, Principal},
     convert::refusal,
     reply::Failure,
@@ -38,6 +38,9 @@ impl Credentials {
     /// Refuses the caller if they could not start the same stream now.
     pub(crate) async fn confirm(&self, app: &App) -> Result<(), Failure> {
         app.confirm_rights(&self.principal, None).await?;
+        if !app.backend.has_new_directory() {
+            app.catch_up_on_rights(Source::Replica).await?;
+        }
         let now = || identify(app, &self.headers, self.certificate.as_ref());
         let now = match now() {
             Err(Unidentified { keys_url: Some(url), .. }) => {

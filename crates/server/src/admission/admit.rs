@@ -137,7 +137,7 @@ impl Admit {
         }
         let needs_rights =
             || is_counted || request.uri().path() == METRICS || access::token(request.headers()).is_some();
-        if !renewed.directory && self.app.backend.is_directory_behind() && needs_rights() {
+        if !renewed.directory && !self.app.backend.has_new_directory() && needs_rights() {
             return self.admit_after_renewal(routed, running, None);
         }
         let access = self.app.backend.directory().state;

@@ -377,10 +377,10 @@ impl Backend for Faults {
         !self.pretends_to_be_read_only() && self.node.has_new_directory()
     }
 
-    fn refresh_directory(&self) -> BoxFuture<'_, Result<(), ReadError>> {
+    fn catch_up_on_rights(&self, is_stale_read: bool) -> BoxFuture<'_, Result<(), ReadError>> {
         match self.pretends_to_be_read_only() {
             true => Box::pin(std::future::ready(Err(ReadError::NoLeader))),
-            false => self.node.refresh_directory(),
+            false => self.node.catch_up_on_rights(is_stale_read),
         }
     }
 

@@ -4,7 +4,9 @@ use willow_core::access::{Command, CreateIdentity, Grant, NewToken, Quotas, Toke
 use willow_core::{Refusal, SpaceNumber};
 
 use super::*;
+use crate::NodeId;
 use crate::Proposed;
+use crate::node::distance_tests::{delayed, set_links};
 use crate::testing::commands::{take_lock, wait_for};
 use crate::testing::{Cluster, catches, sleep_ms};
 
@@ -108,8 +110,6 @@ fn failure_206_a_restarted_node_serves_only_stale_reads_until_it_has_caught_up()
         cluster.node(1).change_access(create("root"), None, None).await.unwrap();
         cluster.crash(1);
         sleep_ms(3_000).await;
-        // It has caught up once, and missed nothing.
-        cluster.node(1).catch_up_on_rights(false).await.unwrap();
         cluster.crash(0);
         cluster.start(2).await;
         cluster.node(3).catch_up_on_rights(true).await.unwrap();
@@ -135,5 +135,67 @@ fn failure_209_a_node_that_was_paused_catches_up_before_it_trusts_its_identities
         let stays_behind = node.is_directory_behind();
         node.catch_up_on_rights(false).await.unwrap();
         is_behind_at_once && stays_behind && node.has_new_directory()
+    });
+}
+
+/// A cluster whose catalogue is led by node 1, and whose nodes all know the identities.
+async fn led_by_first_node(nodes: u64) -> Cluster {
+    set_links(|_, _, _| [Some(0); 2]);
+    let cluster = Cluster::with(nodes, delayed).await;
+    sleep_ms(5_000).await;
+    cluster.node(1).transfer_leader(GroupId::CATALOGUE, NodeId(1)).await.expect("it is a voter");
+    sleep_ms(2_000).await;
+    cluster
+}
+
+/// What the server does before each request.
+async fn serves(node: &Node, is_stale_read: bool) -> bool {
+    node.has_new_directory() || node.catch_up_on_rights(is_stale_read).await.is_ok()
+}
+
+#[test]
+fn failure_217_a_node_that_cannot_reach_the_leader_serves_only_until_it_misses_a_change() {
+    for changing in [1, 2] {
+        catches(&[Bug::CutOffNodeTrustsRights], || async {
+            let cluster = led_by_first_node(3).await;
+            let cut = || set_links(|from, to, _| [(from + to != 4).then_some(0); 2]);
+            let (node, clock) = (cluster.node(3), &cluster.node(3).inner.catalogue.clock);
+            cut();
+            sleep_ms(10_000).await;
+            let began_ms = clock.monotonic_ms();
+            assert!(serves(node, false).await && clock.monotonic_ms() - began_ms < 50, "it has missed nothing");
+            set_links(|_, _, _| [Some(0); 2]);
+            sleep_ms(10_000).await;
+            assert_eq!(cluster.leader(GroupId::CATALOGUE), Some(1));
+
+            // The change comes while the node still counts on the last heartbeat.
+            cut();
+            cluster.node(changing).change_access(create("root"), None, None).await.unwrap();
+            let mut is_honest = true;
+            for is_stale_read in [false, true, false, true] {
+                is_honest &= !serves(node, is_stale_read).await;
+                sleep_ms(5_000).await;
+            }
+            assert!(node.knows_of_revocation(None).await);
+            set_links(|_, _, _| [Some(0); 2]);
+            crate::testing::until("it catches up", || node.has_new_directory()).await;
+            is_honest && node.directory().is_on
+        });
+    }
+}
+
+#[test]
+fn a_minority_serves_only_stale_reads_also_beside_its_old_leader() {
+    SimRuntime::with_seed(1).block_on(async {
+        let cluster = led_by_first_node(5).await;
+        let voters = cluster.node(1).inner.catalogue.consensus.membership().voters;
+        let beside = (2..=5).find(|id| voters.len() == 5 || !voters.contains(&NodeId(*id))).unwrap();
+        let other = (2..=5).find(|id| *id != beside).unwrap();
+        set_links(move |from, to, _| [([1, beside].contains(&from) == [1, beside].contains(&to)).then_some(0); 2]);
+        sleep_ms(3_000).await;
+        cluster.node(other).change_access(create("root"), None, None).await.unwrap();
+        for id in [1, beside] {
+            assert!(!serves(cluster.node(id), false).await && serves(cluster.node(id), true).await, "node {id}");
+        }
     });
 }
