@@ -332,6 +332,8 @@ pub enum Bug {
     PausedNodeTrustsRights,
     /// A node that cannot reach the leader of the catalogue goes by its old identities, although the others have newer ones.
     CutOffNodeTrustsRights,
+    /// A revocation never reaches a group whose leader is cut off from the leader of the catalogue.
+    OnlyLeaderFences,
 }
 
 impl Bug {

@@ -75,6 +75,12 @@ fn unverified(detail: &str) -> Failure {
     Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(1000)).into()
 }
 
+fn left_behind() -> Failure {
+    unverified(
+        "this node has missed a change of identities, and cannot reach the leader of the catalogue; use another node",
+    )
+}
+
 /// The server's state.
 #[derive(Debug)]
 pub(crate) struct App {
@@ -319,24 +325,26 @@ impl App {
         self.while_allowed(principal, confirmed).await
     }
 
-    /// Drops a wait, or its result, once this node knows that its caller has lost rights.
+    /// Drops a wait, or its result, once this node knows that its caller has lost rights, or that it can no longer tell.
     async fn while_allowed<T>(
         &self,
         principal: &Principal,
         wait: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
+        let node = self.backend.node();
         let result = tokio::select! {
             biased;
-            () = self.backend.node().await_directory(|directory| principal.has_lost_rights(directory)) => None,
+            () = node.await_directory(|directory| principal.has_lost_rights(directory) || node.is_left_behind()) => None,
             result = wait => Some(result?),
         };
-        // No log refuses a caller without credentials. And if this node was paused or cut off, the result may be the first news.
-        if matches!(principal, Principal::Unrestricted) && !self.backend.has_new_directory() {
+        // The group may not have heard of a revocation either. If this node was paused or cut off, the result may be the first news.
+        if result.is_some() && !self.backend.has_new_directory() {
             Box::pin(self.catch_up_on_rights(Source::Replica)).await?;
         }
-        result
-            .filter(|_| !self.has_lost_rights(principal))
-            .ok_or_else(|| refusal::problem(Refusal::RightsChanged).into())
+        if self.has_lost_rights(principal) {
+            return Err(refusal::problem(Refusal::RightsChanged).into());
+        }
+        result.ok_or_else(left_behind)
     }
 
     pub(crate) fn has_lost_rights(&self, principal: &Principal) -> bool {
@@ -389,9 +397,7 @@ impl App {
         }
         match self.backend.health() {
             Health::ReadOnly(why) if why != Unavailable::NoLeader => Err(refusal::unavailable(&why).into()),
-            _ if self.backend.node().has_missed_change() => Err(unverified(
-                "this node has missed a change of identities, and cannot reach the leader of the catalogue; use another node",
-            )),
+            _ if self.backend.node().is_left_behind() => Err(left_behind()),
             _ => Err(refusal::unavailable(&Unavailable::NoLeader).into()),
         }
     }

@@ -179,6 +179,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::StoredRightsAfterTimeout
         | Bug::PausedNodeTrustsRights
         | Bug::CutOffNodeTrustsRights
+        | Bug::OnlyLeaderFences
         | Bug::ContactConfirmsRights
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes

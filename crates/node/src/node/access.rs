@@ -110,10 +110,11 @@ impl Node {
         })
     }
 
-    /// Whether another node has reported a change of identities that this one lacks.
+    /// Whether another node has reported a change of identities that this one lacks, and no leader can send it.
+    /// [`Node::await_directory`] can wait for this.
     #[must_use]
-    pub fn has_missed_change(&self) -> bool {
-        self.inner.has_heard_of_change()
+    pub fn is_left_behind(&self) -> bool {
+        self.inner.is_left_behind()
     }
 
     /// Whether this node has evidence that a caller has lost these rights, although its directory may not say so. `None` is a caller
@@ -122,7 +123,7 @@ impl Node {
         Box::pin(async move {
             match right {
                 Some(right) => self.inner.data.read_stale(|machine| machine.is_fenced(right)).await,
-                None => self.has_missed_change(),
+                None => self.inner.has_heard_of_change(),
             }
         })
     }
@@ -295,12 +296,12 @@ impl Inner {
         listed.into_iter().chain([self.data.id]).collect()
     }
 
-    /// If this node leads the group: ends the rights that the catalogue does not have any more. Normally, the node that has
-    /// changed them has done this.
+    /// Ends the rights that the catalogue does not have any more. Normally, the node that has changed them has done this. Otherwise, the
+    /// leader of the group does, or its followers if it has not heard of the change.
     pub(super) async fn fence(&self, group: &Arc<Group>) {
         let directory = Arc::clone(&self.directory.read());
         let is_done = group.fenced_at.load(Ordering::Relaxed) == directory.state;
-        if !group.leader.is_this_node() || !directory.is_on || is_done {
+        if !directory.is_on || is_done || !(group.leader.is_this_node() || self.has_uninformed_leader(group)) {
             return;
         }
         let wanted = directory.fences.iter().copied();

@@ -29,8 +29,8 @@ impl Inner {
                 let took_ms = clock.monotonic_ms().saturating_sub(sent_ms);
                 match answer {
                     Ok(Answer::Pong(pong)) => {
+                        peers.links.answered(node, took_ms, Some(pong.clone()));
                         this.upgrade().inspect(|this| this.note_known_access(node, &pong));
-                        peers.links.answered(node, took_ms, Some(pong));
                     }
                     // An older version does not know this call.
                     Err(CallError::Refused(Refused::Malformed(_))) => peers.links.answered(node, took_ms, None),

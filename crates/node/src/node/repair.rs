@@ -77,7 +77,9 @@ impl Inner {
             self.repair_watch.is_unfinished.load(Ordering::Acquire) && !bugs::is_on(Bug::ReadyDuringRepair);
         match (self.data.health.get(), outage) {
             (_, Some(diverged @ Unavailable::Diverged(_))) => Health::ReadOnly(diverged),
-            (Health::Ready | Health::Slow, None) if self.is_data_stalled() => Health::ReadOnly(Unavailable::NoLeader),
+            (Health::Ready | Health::Slow, None) if self.is_data_stalled() || self.is_left_behind() => {
+                Health::ReadOnly(Unavailable::NoLeader)
+            }
             (Health::Ready | Health::Slow, None) if is_in_repair => Health::ReadOnly(Unavailable::Repairing),
             (health @ (Health::Stopping | Health::ReadOnly(Unavailable::Removed)), _) | (health, None) => health,
             (_, Some(outage)) => Health::ReadOnly(outage),

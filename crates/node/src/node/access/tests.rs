@@ -1,3 +1,5 @@
+use std::sync::atomic::AtomicBool;
+
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use willow_core::access::{Command, CreateIdentity, Grant, NewToken, Quotas, TokenHash, UpdateIdentity};
@@ -182,6 +184,30 @@ fn failure_217_a_node_that_cannot_reach_the_leader_serves_only_until_it_misses_a
             is_honest && node.directory().is_on
         });
     }
+}
+
+#[test]
+fn failure_219_a_revocation_reaches_a_group_whose_leader_has_not_heard_of_it() {
+    catches(&[Bug::OnlyLeaderFences], || async {
+        let cluster = led_by_first_node(3).await;
+        let (first, cut_off) = (cluster.node(1), cluster.node(3));
+        first.change_access(create("root"), None, None).await.unwrap();
+        let guest = first.change_access(create("guest"), None, None).await.unwrap().identity.unwrap();
+        first.transfer_leader(GroupId::DATA, NodeId(3)).await.unwrap();
+        let has_noticed = AtomicBool::new(false);
+        let notice = async {
+            cut_off.await_directory(|_| cut_off.is_left_behind()).await;
+            has_noticed.store(true, Ordering::Relaxed);
+        };
+        let revoke = async {
+            set_links(|from, to, _| [(from + to != 4).then_some(0); 2]);
+            first.change_access(Command::Delete { name: "guest".into() }, None, None).await.unwrap();
+            assert!(has_noticed.load(Ordering::Relaxed), "its waits end before the change returns");
+        };
+        tokio::join!(notice, revoke);
+        assert_ne!(cut_off.health(), crate::Health::Ready);
+        cut_off.is_fenced(guest.right).await.unwrap()
+    });
 }
 
 #[test]

@@ -14,7 +14,7 @@ use willow_core::catalogue::GroupState;
 use willow_model::bugs::{self, Bug};
 
 use super::{CATCH_UP_MS, PAUSE_MS};
-use crate::group::leader::Leader;
+use crate::group::{Group, leader::Leader};
 use crate::net::links::{KnownAccess, Pong};
 use crate::net::peers::CallError;
 use crate::net::transport::Lane;
@@ -47,7 +47,7 @@ enum Verdict {
 /// When the leader or the other nodes have confirmed the directory. Requests that come during one round of questions share the next one.
 #[derive(Debug, Default)]
 pub(in crate::node) struct Confirmations {
-    /// The last [contact](crate::group::Group::contacts) with the catalogue in which it was confirmed. 0 if it is still the stored one.
+    /// The last [contact](Group::contacts) with the catalogue in which it was confirmed. 0 if it is still the stored one.
     pub(super) contact: AtomicU64,
     rounds_begun: AtomicU64,
     /// The number and the result of the last complete round. Locked during a round.
@@ -71,11 +71,26 @@ impl Inner {
         if pong.access.is_some_and(|known| self.is_ahead(known) || is_deposed(known)) {
             self.catalogue.begin_contact();
         }
+        if pong.access.is_some_and(|known| self.is_ahead(known)) && !self.catalogue.has_contact() {
+            self.directory_changed.notify_waiters();
+        }
+    }
+
+    /// Whether another node leads the group, and lacks a change that this one has.
+    pub(super) fn has_uninformed_leader(&self, group: &Group) -> bool {
+        let known =
+            group.leader.get().other_node().and_then(|leader| self.peers.links.pongs().remove(&leader)??.access);
+        known.is_some_and(|known| known.changes < self.directory.read().changes) && !bugs::is_on(Bug::OnlyLeaderFences)
     }
 
     /// Whether the last pings have shown a change that this node lacks.
     pub(super) fn has_heard_of_change(&self) -> bool {
         self.peers.links.pongs().into_values().filter_map(|pong| pong?.access).any(|known| self.is_ahead(known))
+    }
+
+    /// See [`crate::Node::is_left_behind`].
+    pub(in crate::node) fn is_left_behind(&self) -> bool {
+        !self.catalogue.has_contact() && self.has_heard_of_change()
     }
 
     /// Waits until each other node has the changes of this one, is down, or has been behind for so long that it does not trust its directory.
