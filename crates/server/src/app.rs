@@ -6,12 +6,12 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use axum::response::Response;
 use futures_util::{FutureExt as _, TryFutureExt as _, future::select_ok};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use willow_api::{Consistency, ErrorCode, Problem};
@@ -41,9 +41,6 @@ use crate::{
         threads::{SHORT_JSON_BYTES, Threads, ended_early},
     },
 };
-
-/// How long a node without contact to a leader believes what it knows of identities.
-const TRUSTED_WITHOUT_LEADER: Duration = Duration::from_secs(10);
 
 /// How long a call waits for news about the rights of its caller.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -102,11 +99,10 @@ pub(crate) struct App {
     pub(crate) replies: Arc<Capacity>,
     /// Connections opened so far.
     opened: AtomicU64,
-    page_key: tokio::sync::OnceCell<PageKey>,
+    page_key: OnceLock<PageKey>,
     pub(crate) quotas: Quotas,
     pub(crate) signed_tokens: SignedTokens,
     pub(crate) provider_calls: Arc<Semaphore>,
-    without_leader_since: Mutex<Option<Instant>>,
     pub(crate) audit: Option<Audit>,
     /// The storage of the continuous backups, if they are on.
     pub(crate) archive: Option<willow_archive::Archive>,
@@ -157,11 +153,10 @@ impl App {
             adaptive_rules: AdaptiveRules::default(),
             forecasts: Forecasts::default(),
             facet_turns: Semaphore::new(CONCURRENT_FACET_COUNTS),
-            without_leader_since: Mutex::default(),
             needs_administrator: OnceLock::new(),
             threads,
             stopping: CancellationToken::new(),
-            page_key: tokio::sync::OnceCell::new(),
+            page_key: OnceLock::new(),
         })
     }
 
@@ -420,7 +415,7 @@ impl App {
 
     /// A stale read needs no leader. But a node that is cut off would never learn that an identity has lost its rights.
     fn check_contact(&self) -> Result<(), Failure> {
-        if !self.is_cut_off() {
+        if !self.backend.node().is_cut_off() {
             return Ok(());
         }
         Err(unverified(
@@ -433,20 +428,15 @@ impl App {
         self.signed_tokens.read_keys(url, self.config().issuer_ca.clone()).await;
     }
 
-    /// Whether the node has had no contact to a leader for so long that it does not know any more who may do what.
-    pub(crate) fn is_cut_off(&self) -> bool {
-        let mut since = self.without_leader_since.lock();
-        if self.backend.health() != Health::ReadOnly(Unavailable::NoLeader) {
-            *since = None;
-            return false;
-        }
-        since.get_or_insert_with(Instant::now).elapsed() > TRUSTED_WITHOUT_LEADER
-    }
-
     /// Encrypts the page tokens of callers who may not see everything.
     pub(crate) async fn page_key(&self) -> Result<&PageKey, Failure> {
-        let secret = async { self.read(SpaceNumber::DEFAULT, GetPageTokenKey, Consistency::Linearizable).await };
-        self.page_key.get_or_try_init(|| async { Ok(PageKey::new(&secret.await?.0)) }).await
+        if let Some(key) = self.page_key.get() {
+            return Ok(key);
+        }
+        // The secret never changes. So an isolated space does not depend on the leader of the shared ones for it.
+        let consistency = if self.backend.node().has_secret() { Consistency::Stale } else { Consistency::Linearizable };
+        let secret = Box::pin(self.read(SpaceNumber::DEFAULT, GetPageTokenKey, consistency)).await?;
+        Ok(self.page_key.get_or_init(|| PageKey::new(&secret.0)))
     }
 
     /// Makes a reply that has about `bytes` bytes. For a large one, it uses the threads for long calls, because this

@@ -180,6 +180,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::PausedNodeTrustsRights
         | Bug::CutOffNodeTrustsRights
         | Bug::OnlyLeaderFences
+        | Bug::RestartedNodeTrustsForever
         | Bug::ContactConfirmsRights
         | Bug::AbsentWorkerLosesTurn
         | Bug::ReportedUsageOvertakes

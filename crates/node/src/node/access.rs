@@ -33,6 +33,8 @@ const FENCE_TIMEOUT_MS: u64 = 2_000;
 const CATCH_UP_MS: u64 = 1_000;
 /// A node whose tasks have not run for so long may have missed a change of identities, in ms. A change waits as long for a silent node.
 const PAUSE_MS: u64 = 3 * super::CONTACT_MS;
+/// How long a node that can reach no majority still goes by its identities for stale reads, in ms.
+const TRUSTED_ALONE_MS: u64 = 10_000;
 /// How often a node tells the catalogue which tokens were used, in ms.
 pub(super) const NOTE_USES_MS: u64 = 3_000;
 /// Identities that are read at a time. Meanwhile, no entry is applied.
@@ -73,7 +75,25 @@ impl Node {
     /// Whether [`Node::directory`] can be old only by a moment. It may be older if this node was stopped or cut off.
     #[must_use]
     pub fn has_new_directory(&self) -> bool {
-        self.inner.catalogue.has_contact() && !self.is_directory_behind()
+        self.inner.has_new_directory()
+    }
+
+    /// Whether nobody has confirmed [`Node::directory`] for so long that it does not even justify a stale read. The start of the node
+    /// counts as a confirmation.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        let inner = &self.inner;
+        if bugs::is_on(Bug::RestartedNodeTrustsForever) && !inner.has_caught_up_once() {
+            return false;
+        }
+        let since_ms = inner.confirmations.last_ms.load(Ordering::SeqCst);
+        !self.has_new_directory() && inner.catalogue.clock.monotonic_ms().saturating_sub(since_ms) > TRUSTED_ALONE_MS
+    }
+
+    /// Whether this node has the secret of the shared spaces, from which the keys of page tokens are derived.
+    #[must_use]
+    pub fn has_secret(&self) -> bool {
+        !self.inner.data.is_new()
     }
 
     /// Whether this node has started, was paused or has regained contact, and has not caught up on identities since.
@@ -328,6 +348,18 @@ impl Inner {
             self.catalogue.begin_contact();
         }
         self.awake_ms.store(self.catalogue.clock.monotonic_ms(), Ordering::SeqCst);
+        if self.has_new_directory() {
+            self.note_confirmation();
+        }
+    }
+
+    /// See [`Node::is_cut_off`].
+    pub(super) fn note_confirmation(&self) {
+        self.confirmations.last_ms.store(self.catalogue.clock.monotonic_ms(), Ordering::SeqCst);
+    }
+
+    fn has_new_directory(&self) -> bool {
+        self.catalogue.has_contact() && !self.is_directory_behind()
     }
 
     /// What it has stored before its start may be of any age.
@@ -347,9 +379,11 @@ impl Inner {
     }
 
     async fn refresh_directory(&self) -> Result<(), ReadError> {
-        let contact = self.catalogue.contacts();
+        let (contact, heard) = (self.catalogue.contacts(), self.confirmations.heard.load(Ordering::SeqCst));
         self.catalogue.read(|_| ()).await?;
         self.update_directory();
+        // The leader has the last word, also against a node whose replica has diverged.
+        let _unless_newer = self.confirmations.heard.compare_exchange(heard, 0, Ordering::SeqCst, Ordering::SeqCst);
         self.confirmations.contact.fetch_max(contact, Ordering::SeqCst);
         Ok(())
     }

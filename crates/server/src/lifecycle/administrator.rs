@@ -110,8 +110,6 @@ pub(super) fn give_to_owner_of_folder(path: &Path) {
 /// Creates the administrators whose tokens are in the data directory. Never completes.
 pub(super) async fn appoint(app: Arc<App>) {
     loop {
-        // This notes when the contact to the leader is lost, even if no request arrives.
-        app.is_cut_off();
         let config = app.config();
         let folder = &config.data_dir;
         if !app.backend.directory().is_on {

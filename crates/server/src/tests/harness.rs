@@ -85,8 +85,8 @@ impl Harness {
         (node.log.segment_bytes, node.log.reserve_bytes) = (24 << 20, 1 << 20);
         node.clock = Arc::<ManualClock>::clone(&clock);
         let node = Node::start(node).await.unwrap();
-        let (propose, read, health, cluster) = Default::default();
-        let faults = Arc::new(Faults { node, unreachable: std::sync::OnceLock::new(), propose, read, health, cluster });
+        let (unreachable, leaderless, propose, read, health, cluster) = Default::default();
+        let faults = Arc::new(Faults { node, unreachable, leaderless, propose, read, health, cluster });
         let mut config = Config { listen: "127.0.0.1:0".parse().unwrap(), ..Config::default() };
         change(&mut config);
         let server = Server::with_backend(config.clone(), Arc::<Faults>::clone(&faults)).unwrap();
@@ -308,6 +308,8 @@ pub(super) struct Faults {
     pub(super) node: Node,
     /// A space whose reads fail, as if it had no leader.
     pub(super) unreachable: std::sync::OnceLock<SpaceNumber>,
+    /// A space that serves only stale reads.
+    pub(super) leaderless: std::sync::OnceLock<SpaceNumber>,
     propose: Mutex<Option<ProposeError>>,
     read: Mutex<Option<ReadError>>,
     health: Mutex<Option<Health>>,
@@ -366,7 +368,9 @@ impl Backend for Faults {
     fn read(&self, read: SpaceRead) -> BoxFuture<'_, Result<Result<ReadReply, Refusal>, ReadError>> {
         match self.read.lock().unwrap_or_else(PoisonError::into_inner).take() {
             Some(error) => Box::pin(std::future::ready(Err(error))),
-            None if self.unreachable.get() == Some(&read.space) => {
+            None if self.unreachable.get() == Some(&read.space)
+                || self.leaderless.get() == Some(&read.space) && !read.is_stale =>
+            {
                 Box::pin(std::future::ready(Err(ReadError::NoLeader)))
             }
             None => self.node.read_in(read),

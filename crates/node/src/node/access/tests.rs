@@ -178,6 +178,10 @@ fn failure_217_a_node_that_cannot_reach_the_leader_serves_only_until_it_misses_a
                 is_honest &= !serves(node, is_stale_read).await;
                 sleep_ms(5_000).await;
             }
+            // It does not forget this with its last link.
+            set_links(|from, to, _| [(from != 3 && to != 3).then_some(0); 2]);
+            sleep_ms(5_000).await;
+            is_honest &= !serves(node, true).await;
             assert!(node.knows_of_revocation(None).await);
             set_links(|_, _, _| [Some(0); 2]);
             crate::testing::until("it catches up", || node.has_new_directory()).await;
@@ -207,6 +211,26 @@ fn failure_219_a_revocation_reaches_a_group_whose_leader_has_not_heard_of_it() {
         tokio::join!(notice, revoke);
         assert_ne!(cut_off.health(), crate::Health::Ready);
         cut_off.is_fenced(guest.right).await.unwrap()
+    });
+}
+
+#[test]
+fn failure_220_a_node_without_a_majority_trusts_its_identities_only_for_some_seconds() {
+    catches(&[Bug::RestartedNodeTrustsForever], || async {
+        let mut cluster = Cluster::of(3).await;
+        sleep_ms(2 * TRUSTED_ALONE_MS).await;
+        cluster.crash(0);
+        cluster.crash(1);
+        let is_bounded = async |node: &Node| {
+            let at_first = serves(node, true).await && !node.is_cut_off();
+            sleep_ms(TRUSTED_ALONE_MS + 1_000).await;
+            at_first && serves(node, true).await && node.is_cut_off()
+        };
+        assert!(is_bounded(cluster.node(3)).await);
+        cluster.crash(2);
+        cluster.start(2).await;
+        assert!(cluster.node(3).has_secret());
+        is_bounded(cluster.node(3)).await
     });
 }
 

@@ -49,6 +49,10 @@ enum Verdict {
 pub(in crate::node) struct Confirmations {
     /// The last [contact](Group::contacts) with the catalogue in which it was confirmed. 0 if it is still the stored one.
     pub(super) contact: AtomicU64,
+    /// When it was last confirmed, by the monotonic clock.
+    pub(super) last_ms: AtomicU64,
+    /// The most changes that another node has reported since the leader last confirmed it. That node may be out of reach by now.
+    pub(super) heard: AtomicU64,
     rounds_begun: AtomicU64,
     /// The number and the result of the last complete round. Locked during a round.
     last_round: tokio::sync::Mutex<(u64, Verdict)>,
@@ -68,10 +72,12 @@ impl Inner {
     pub(in crate::node) fn note_known_access(&self, node: NodeId, pong: &Pong) {
         let is_deposed =
             |known: KnownAccess| !known.has_contact && self.catalogue.leader.get() == Leader::OtherNode(node);
-        if pong.access.is_some_and(|known| self.is_ahead(known) || is_deposed(known)) {
+        let Some(known) = pong.access else { return };
+        self.confirmations.heard.fetch_max(known.changes, Ordering::SeqCst);
+        if self.has_heard_of_change() || is_deposed(known) {
             self.catalogue.begin_contact();
         }
-        if pong.access.is_some_and(|known| self.is_ahead(known)) && !self.catalogue.has_contact() {
+        if self.is_left_behind() {
             self.directory_changed.notify_waiters();
         }
     }
@@ -83,9 +89,9 @@ impl Inner {
         known.is_some_and(|known| known.changes < self.directory.read().changes) && !bugs::is_on(Bug::OnlyLeaderFences)
     }
 
-    /// Whether the last pings have shown a change that this node lacks.
+    /// Whether another node has reported a change that this one lacks.
     pub(super) fn has_heard_of_change(&self) -> bool {
-        self.peers.links.pongs().into_values().filter_map(|pong| pong?.access).any(|known| self.is_ahead(known))
+        self.confirmations.heard.load(Ordering::SeqCst) > self.directory.read().changes
     }
 
     /// See [`crate::Node::is_left_behind`].
@@ -122,16 +128,18 @@ impl Inner {
                 _ if is_late && trusts_anyway => return Ok(()),
                 Verdict::Current => {
                     self.confirmations.contact.fetch_max(contact, Ordering::SeqCst);
-                    return Ok(());
+                    break;
                 }
                 Verdict::Outdated if is_late && is_alone => return Err(ReadError::NoLeader),
-                Verdict::Pending | Verdict::Uncontested if goes_on && self.has_caught_up_once() => return Ok(()),
+                Verdict::Pending | Verdict::Uncontested if goes_on && self.has_caught_up_once() => break,
                 Verdict::Outdated => {}
                 _ if goes_on && is_stale_read && !self.lacks_directory() => return Ok(()),
                 _ => {}
             }
             clock.sleep(ASK_AGAIN_MS).await;
         }
+        self.note_confirmation();
+        Ok(())
     }
 
     /// The result of a round that has begun after this call.
@@ -154,6 +162,9 @@ impl Inner {
         let ask = async |node| (node, self.ask_access(node).await);
         let mut answers: FuturesUnordered<_> = asked.iter().copied().map(ask).collect();
         loop {
+            if self.has_heard_of_change() {
+                return Verdict::Outdated;
+            }
             if own.is_some() && is_majority(&witnesses, voters.iter().copied()) {
                 return Verdict::Current;
             }
@@ -170,9 +181,7 @@ impl Inner {
             let Some((node, answer)) = answers.next().await else { return so_far };
             asked.remove(&node);
             let Some(known) = answer else { continue };
-            if known.is_some_and(|known| self.is_ahead(known)) {
-                return Verdict::Outdated;
-            }
+            self.confirmations.heard.fetch_max(known.map_or(0, |known| known.changes), Ordering::SeqCst);
             answered.insert(node);
             witnesses.extend(known.filter(|it| it.is_witness).map(|_| node));
         }
@@ -187,10 +196,6 @@ impl Inner {
             Err(CallError::Refused(Refused::Malformed(_))) => Some(None),
             _ => None,
         }
-    }
-
-    fn is_ahead(&self, known: KnownAccess) -> bool {
-        known.changes > self.directory.read().changes
     }
 
     fn has_other_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {

@@ -361,3 +361,13 @@ async fn failure_218_the_cancellation_of_a_session_frees_no_lock_that_is_out_of_
         assert!(!cancel("empty").await);
     }
 }
+
+#[tokio::test]
+async fn failure_221_a_narrow_grant_needs_no_leader_of_another_space() {
+    let guarded = shop(false).await;
+    let team = Identity::with(&guarded, &["a"]).await;
+    enqueue(&guarded, &["b", "a"]).await;
+    guarded.server.faults.leaderless.set(willow_core::SpaceNumber::DEFAULT).unwrap();
+    let taken = team.post("/v1/queues/q/dequeue", &json!({})).await.ok(200);
+    assert_eq!(taken["items"][0]["key_values"]["tenant"], "a");
+}
