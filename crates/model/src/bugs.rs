@@ -334,7 +334,7 @@ pub enum Bug {
     CutOffNodeTrustsRights,
     /// A revocation never reaches a group whose leader is cut off from the leader of the catalogue.
     OnlyLeaderFences,
-    /// A node that restarts without a majority serves stale reads by its stored identities without end.
+    /// A node that restarts without a majority serves stale reads by its stored identities.
     RestartedNodeTrustsForever,
 }
 

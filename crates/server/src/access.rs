@@ -60,7 +60,7 @@ impl Gate {
         principal: &Principal,
         permission: Option<Permission>,
     ) -> Result<T, Failure> {
-        self.0.confirm_rights(principal, permission).await?;
+        self.0.confirm_rights(principal, permission)?;
         T::enter(&self.0, space, principal, permission).await
     }
 

@@ -287,21 +287,16 @@ impl App {
         }
     }
 
-    /// Refuses what a node that is out of service cannot do. What it says about itself has no [confirmed rights](App::catch_up_on_rights),
-    /// so any sign of a revocation counts.
+    /// Refuses what a node that is out of service cannot do. A node that [has gone on](App::catch_up_on_rights) without the catalogue
+    /// also refuses a caller whose revocation has reached any of its groups.
     ///
     /// `permission` is the one that the call needs.
-    pub(crate) async fn confirm_rights(
-        &self,
-        principal: &Principal,
-        permission: Option<Permission>,
-    ) -> Result<(), Failure> {
+    pub(crate) fn confirm_rights(&self, principal: &Principal, permission: Option<Permission>) -> Result<(), Failure> {
         let is_about_this_node = permission.is_some_and(is_about_this_node);
         if let Some(outage) = self.backend.outage() {
             return if is_about_this_node { Ok(()) } else { Err(refusal::unavailable(&outage).into()) };
         }
-        let is_unconfirmed = is_about_this_node && !self.backend.has_new_directory();
-        if is_unconfirmed && self.backend.node().knows_of_revocation(principal.right()).await {
+        if !self.backend.has_new_directory() && self.backend.node().knows_of_revocation(principal.right()) {
             return Err(refusal::problem(Refusal::RightsChanged).into());
         }
         Ok(())

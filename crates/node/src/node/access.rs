@@ -78,16 +78,15 @@ impl Node {
         self.inner.has_new_directory()
     }
 
-    /// Whether nobody has confirmed [`Node::directory`] for so long that it does not even justify a stale read. The start of the node
-    /// counts as a confirmation.
+    /// Whether nobody has confirmed [`Node::directory`] since the start, or for so long that it does not even justify a stale read.
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
         let inner = &self.inner;
-        if bugs::is_on(Bug::RestartedNodeTrustsForever) && !inner.has_caught_up_once() {
+        if self.has_new_directory() || !inner.has_caught_up_once() && bugs::is_on(Bug::RestartedNodeTrustsForever) {
             return false;
         }
         let since_ms = inner.confirmations.last_ms.load(Ordering::SeqCst);
-        !self.has_new_directory() && inner.catalogue.clock.monotonic_ms().saturating_sub(since_ms) > TRUSTED_ALONE_MS
+        !inner.has_caught_up_once() || inner.catalogue.clock.monotonic_ms().saturating_sub(since_ms) > TRUSTED_ALONE_MS
     }
 
     /// Whether this node has the secret of the shared spaces, from which the keys of page tokens are derived.
@@ -102,7 +101,7 @@ impl Node {
         self.inner.is_directory_behind()
     }
 
-    /// Whether this node has not even caught up to its own entry into the cluster. It cannot know whether access control is on.
+    /// Whether this node has not even caught up to its own entry into the cluster. Its identities may be older than itself.
     #[must_use]
     pub fn lacks_directory(&self) -> bool {
         self.inner.lacks_directory()
@@ -139,13 +138,10 @@ impl Node {
 
     /// Whether this node has evidence that a caller has lost these rights, although its directory may not say so. `None` is a caller
     /// without credentials. This asks nobody.
-    pub fn knows_of_revocation(&self, right: Option<Right>) -> BoxFuture<'_, bool> {
-        Box::pin(async move {
-            match right {
-                Some(right) => self.inner.data.read_stale(|machine| machine.is_fenced(right)).await,
-                None => self.inner.has_heard_of_change(),
-            }
-        })
+    #[must_use]
+    pub fn knows_of_revocation(&self, right: Option<Right>) -> bool {
+        let Some(right) = right else { return self.inner.has_heard_of_change() };
+        self.inner.groups().iter().any(|group| group.replica.blocking_read(|state| state.machine.is_fenced(right)))
     }
 
     /// Waits until [`Node::directory`] meets a condition.
@@ -354,7 +350,7 @@ impl Inner {
     }
 
     /// See [`Node::is_cut_off`].
-    pub(super) fn note_confirmation(&self) {
+    fn note_confirmation(&self) {
         self.confirmations.last_ms.store(self.catalogue.clock.monotonic_ms(), Ordering::SeqCst);
     }
 
@@ -368,8 +364,7 @@ impl Inner {
     }
 
     fn lacks_directory(&self) -> bool {
-        let is_on = self.directory.read().is_on;
-        self.is_directory_behind() && !is_on && self.records().iter().all(|it| it.node != self.id.0)
+        self.is_directory_behind() && self.records().iter().all(|it| it.node != self.id.0)
     }
 
     fn is_directory_behind(&self) -> bool {
@@ -385,6 +380,7 @@ impl Inner {
         // The leader has the last word, also against a node whose replica has diverged.
         let _unless_newer = self.confirmations.heard.compare_exchange(heard, 0, Ordering::SeqCst, Ordering::SeqCst);
         self.confirmations.contact.fetch_max(contact, Ordering::SeqCst);
+        self.note_confirmation();
         Ok(())
     }
 

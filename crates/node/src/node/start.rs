@@ -147,7 +147,6 @@ async fn take_part(inner: &Arc<Inner>) -> Result<(), StartError> {
     inner.update_addresses();
     inner.update_space_groups();
     inner.update_directory();
-    inner.note_confirmation();
     // The first entry of each group contains the address of the first node. All others join existing groups.
     let first_member = (!inner.peers.has_peers()).then_some(&*inner.facts.peer_addr);
     inner.catalogue.run(first_member).await?;

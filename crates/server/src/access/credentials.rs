@@ -37,10 +37,10 @@ impl Credentials {
 
     /// Refuses the caller if they could not start the same stream now.
     pub(crate) async fn confirm(&self, app: &App) -> Result<(), Failure> {
-        app.confirm_rights(&self.principal, None).await?;
         if !app.backend.has_new_directory() {
             app.catch_up_on_rights(Source::Replica).await?;
         }
+        app.confirm_rights(&self.principal, None)?;
         let now = || identify(app, &self.headers, self.certificate.as_ref());
         let now = match now() {
             Err(Unidentified { keys_url: Some(url), .. }) => {

@@ -182,7 +182,7 @@ fn failure_217_a_node_that_cannot_reach_the_leader_serves_only_until_it_misses_a
             set_links(|from, to, _| [(from != 3 && to != 3).then_some(0); 2]);
             sleep_ms(5_000).await;
             is_honest &= !serves(node, true).await;
-            assert!(node.knows_of_revocation(None).await);
+            assert!(node.knows_of_revocation(None));
             set_links(|_, _, _| [Some(0); 2]);
             crate::testing::until("it catches up", || node.has_new_directory()).await;
             is_honest && node.directory().is_on
@@ -210,7 +210,7 @@ fn failure_219_a_revocation_reaches_a_group_whose_leader_has_not_heard_of_it() {
         };
         tokio::join!(notice, revoke);
         assert_ne!(cut_off.health(), crate::Health::Ready);
-        cut_off.is_fenced(guest.right).await.unwrap()
+        cut_off.knows_of_revocation(Some(guest.right))
     });
 }
 
@@ -221,16 +221,15 @@ fn failure_220_a_node_without_a_majority_trusts_its_identities_only_for_some_sec
         sleep_ms(2 * TRUSTED_ALONE_MS).await;
         cluster.crash(0);
         cluster.crash(1);
-        let is_bounded = async |node: &Node| {
-            let at_first = serves(node, true).await && !node.is_cut_off();
-            sleep_ms(TRUSTED_ALONE_MS + 1_000).await;
-            at_first && serves(node, true).await && node.is_cut_off()
-        };
-        assert!(is_bounded(cluster.node(3)).await);
+        let node = cluster.node(3);
+        assert!(serves(node, true).await && !node.is_cut_off());
+        sleep_ms(TRUSTED_ALONE_MS + 1_000).await;
+        assert!(serves(node, true).await && node.is_cut_off());
         cluster.crash(2);
         cluster.start(2).await;
-        assert!(cluster.node(3).has_secret());
-        is_bounded(cluster.node(3)).await
+        let node = cluster.node(3);
+        assert!(serves(node, true).await && node.has_secret());
+        node.is_cut_off()
     });
 }
 
