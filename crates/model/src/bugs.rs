@@ -336,6 +336,8 @@ pub enum Bug {
     OnlyLeaderFences,
     /// A node that restarts without a majority serves stale reads by its stored identities.
     RestartedNodeTrustsForever,
+    /// A node that is cut off keeps its waiting callers until they have lost their positions.
+    CutOffNodeKeepsWaits,
 }
 
 impl Bug {

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use willow_core::command::Initialize;
 use willow_core::{Command, Machine, Refusal};
+use willow_model::bugs::{self, Bug};
 use willow_storage::log::{Capacity, Log};
 
 use crate::cluster::{GroupReport, Role};
@@ -396,7 +397,13 @@ impl Group {
 
     /// Updates the health if the leader or the majority has not been heard for some time.
     pub(crate) fn check_contact(&self) {
-        self.health.set_cluster_problem(self.has_no_leader().then_some(Unavailable::NoLeader));
+        let has_no_leader = self.has_no_leader();
+        self.health.set_cluster_problem(has_no_leader.then_some(Unavailable::NoLeader));
+        // A leader that is cut off never hears of its successor, which keeps the positions of these callers only for some seconds.
+        if has_no_leader && self.leader.is_this_node() && !bugs::is_on(Bug::CutOffNodeKeepsWaits) {
+            let reason = "the leader has lost its majority".to_owned();
+            self.replica.waiting_callers.fail_all(&ProposeError::OutcomeUnknown { reason });
+        }
         self.pause_clock_without_leader();
     }
 

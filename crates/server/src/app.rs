@@ -72,12 +72,6 @@ fn unverified(detail: &str) -> Failure {
     Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(1000)).into()
 }
 
-fn left_behind() -> Failure {
-    unverified(
-        "this node has missed a change of identities, and cannot reach the leader of the catalogue; use another node",
-    )
-}
-
 /// The server's state.
 #[derive(Debug)]
 pub(crate) struct App {
@@ -315,7 +309,7 @@ impl App {
         self.while_allowed(principal, confirmed).await
     }
 
-    /// Drops a wait, or its result, once this node knows that its caller has lost rights, or that it can no longer tell.
+    /// Drops a wait, or its result, once this node knows that its caller has lost rights, or that the caller must wait at another node.
     async fn while_allowed<T>(
         &self,
         principal: &Principal,
@@ -324,7 +318,7 @@ impl App {
         let node = self.backend.node();
         let result = tokio::select! {
             biased;
-            () = node.await_directory(|directory| principal.has_lost_rights(directory) || node.is_left_behind()) => None,
+            () = node.await_directory(|directory| principal.has_lost_rights(directory) || node.is_stranded()) => None,
             result = wait => Some(result?),
         };
         // The group may not have heard of a revocation either. If this node was paused or cut off, the result may be the first news.
@@ -334,7 +328,7 @@ impl App {
         if self.has_lost_rights(principal) {
             return Err(refusal::problem(Refusal::RightsChanged).into());
         }
-        result.ok_or_else(left_behind)
+        result.ok_or_else(|| self.cannot_serve())
     }
 
     pub(crate) fn has_lost_rights(&self, principal: &Principal) -> bool {
@@ -382,13 +376,17 @@ impl App {
                 self.backend.catch_up_on_rights(source == Source::Replica).await.is_ok()
             }
         };
-        if may_go_on {
-            return Ok(());
-        }
+        if may_go_on { Ok(()) } else { Err(self.cannot_serve()) }
+    }
+
+    /// Says why this node cannot serve its callers without the others.
+    fn cannot_serve(&self) -> Failure {
         match self.backend.health() {
-            Health::ReadOnly(why) if why != Unavailable::NoLeader => Err(refusal::unavailable(&why).into()),
-            _ if self.backend.node().is_left_behind() => Err(left_behind()),
-            _ => Err(refusal::unavailable(&Unavailable::NoLeader).into()),
+            Health::ReadOnly(why) if why != Unavailable::NoLeader => refusal::unavailable(&why).into(),
+            _ if self.backend.node().is_left_behind() => unverified(
+                "this node has missed a change of identities, and cannot reach the leader of the catalogue; use another node",
+            ),
+            _ => refusal::unavailable(&Unavailable::NoLeader).into(),
         }
     }
 

@@ -130,10 +130,16 @@ impl Node {
     }
 
     /// Whether another node has reported a change of identities that this one lacks, and no leader can send it.
-    /// [`Node::await_directory`] can wait for this.
     #[must_use]
     pub fn is_left_behind(&self) -> bool {
         self.inner.is_left_behind()
+    }
+
+    /// Whether no wait can be served here, because this node is [left behind](Node::is_left_behind), or has reached no majority of any group
+    /// for some seconds. [`Node::await_directory`] can wait for this.
+    #[must_use]
+    pub fn is_stranded(&self) -> bool {
+        self.inner.is_stranded()
     }
 
     /// Whether this node has evidence that a caller has lost these rights, although its directory may not say so. `None` is a caller
@@ -347,6 +353,7 @@ impl Inner {
         if self.has_new_directory() {
             self.note_confirmation();
         }
+        self.end_waits_if_stranded();
     }
 
     /// See [`Node::is_cut_off`].

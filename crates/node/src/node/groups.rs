@@ -34,7 +34,7 @@ use crate::group::destination::{Destination, FindGroup, RemoteGroup, RemoteRepor
 use crate::left_group::has_replica;
 use crate::net::wire::SpaceRead;
 use crate::record::Members;
-use crate::runtime::tasks::blocking;
+use crate::runtime::tasks::{blocking, timeout};
 use crate::write::caller::Caller;
 use crate::write::receipt::GoneCaller;
 use crate::{
@@ -219,6 +219,11 @@ impl Inner {
                 node.raise_log_version_of(&group).await;
                 node.fence(&group).await;
                 node.free_queue_names(&group).await;
+                // The first stale read may come only when there is no leader to ask.
+                if group.may_be_behind.load(Ordering::Relaxed) && group.has_contact() && node.group(group.id).is_some()
+                {
+                    timeout(node.tasks.as_ref(), Duration::from_millis(RECONCILE_MS), group.allow_read(true)).await;
+                }
                 drop((node, group));
                 clock.sleep(RECONCILE_MS).await;
             }

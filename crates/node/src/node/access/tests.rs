@@ -200,7 +200,7 @@ fn failure_219_a_revocation_reaches_a_group_whose_leader_has_not_heard_of_it() {
         first.transfer_leader(GroupId::DATA, NodeId(3)).await.unwrap();
         let has_noticed = AtomicBool::new(false);
         let notice = async {
-            cut_off.await_directory(|_| cut_off.is_left_behind()).await;
+            cut_off.await_directory(|_| cut_off.is_stranded()).await;
             has_noticed.store(true, Ordering::Relaxed);
         };
         let revoke = async {
@@ -246,5 +246,27 @@ fn a_minority_serves_only_stale_reads_also_beside_its_old_leader() {
         for id in [1, beside] {
             assert!(!serves(cluster.node(id), false).await && serves(cluster.node(id), true).await, "node {id}");
         }
+    });
+}
+
+#[test]
+fn failure_222_a_node_that_is_cut_off_sends_its_waiters_away_while_they_have_their_positions() {
+    catches(&[Bug::CutOffNodeKeepsWaits], || async {
+        let cluster = led_by_first_node(3).await;
+        let node = cluster.node(1);
+        node.transfer_leader(GroupId::DATA, NodeId(1)).await.unwrap();
+        let propose = |command| node.propose_in(SpaceNumber::DEFAULT, command, None, Caller::default());
+        propose(take_lock("gate")).await.unwrap().outcome().await.unwrap();
+        let Ok(Proposed::Waiting(waiting)) = propose(wait_for("gate", 600_000)).await else { panic!("it waits") };
+        set_links(|from, to, _| [(from != 1 && to != 1).then_some(0); 2]);
+        let within = |ms| Duration::from_millis(ms);
+        let tasks = node.inner.tasks.as_ref();
+        let (is_noticed, ended) = tokio::join!(
+            timeout(tasks, within(6_000), node.await_directory(|_| node.is_stranded())),
+            timeout(tasks, within(willow_core::limits::CALLER_AWAY_MS), waiting),
+        );
+        assert_eq!(is_noticed.is_some(), ended.is_some());
+        assert!(!cluster.node(2).is_stranded());
+        ended.is_some_and(|ended| ended.is_err())
     });
 }

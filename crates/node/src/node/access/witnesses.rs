@@ -25,6 +25,8 @@ use crate::{GroupId, NodeId, ReadError};
 
 /// The pause before the other nodes are asked again, in ms.
 const ASK_AGAIN_MS: u64 = 50;
+/// How long a node without any majority keeps its waits, in ms. Their callers must reach another node before they lose their positions.
+const STRANDED_MS: u64 = 4_000;
 /// How often a change looks whether another node has it, in ms.
 const POLL_MS: u64 = 5;
 
@@ -77,9 +79,28 @@ impl Inner {
         if self.has_heard_of_change() || is_deposed(known) {
             self.catalogue.begin_contact();
         }
-        if self.is_left_behind() {
+        self.end_waits_if_stranded();
+    }
+
+    pub(super) fn end_waits_if_stranded(&self) {
+        if self.is_stranded() {
             self.directory_changed.notify_waiters();
         }
+    }
+
+    /// See [`crate::Node::is_stranded`].
+    pub(super) fn is_stranded(&self) -> bool {
+        let unconfirmed_ms =
+            || self.catalogue.clock.monotonic_ms().saturating_sub(self.confirmations.last_ms.load(Ordering::SeqCst));
+        let has_no_majority = || {
+            // A single ping also fails if this node was paused.
+            let answers = |node: &NodeId| self.peers.links.silent_ms(*node).is_none_or(|ms| ms == 0);
+            let nodes = self.other_nodes().filter(answers).chain([self.id]).collect();
+            !is_majority(&nodes, self.catalogue.consensus.membership().voters) && !self.has_other_majority(&nodes)
+        };
+        !self.catalogue.has_contact()
+            && (self.has_heard_of_change()
+                || unconfirmed_ms() > STRANDED_MS && has_no_majority() && !bugs::is_on(Bug::CutOffNodeKeepsWaits))
     }
 
     /// Whether another node leads the group, and lacks a change that this one has.

@@ -50,6 +50,20 @@ async fn has_moved(node: &Node, name: &str) -> GroupId {
 }
 
 #[test]
+fn failure_223_the_first_stale_read_of_an_isolated_space_needs_no_leader() {
+    SimRuntime::with_seed(1).block_on(async {
+        let mut cluster = Cluster::of(3).await;
+        let moved = space(cluster.node(1), "moved").await;
+        cluster.node(1).isolate_space("moved", &[NodeId(1), NodeId(2), NodeId(3)], None).await.unwrap();
+        has_moved(cluster.node(1), "moved").await;
+        sleep_ms(5_000).await;
+        cluster.crash(0);
+        cluster.crash(1);
+        assert_eq!(cluster.node(3).read_space(moved, true, |_| ()).await, Ok(Some(())));
+    });
+}
+
+#[test]
 fn a_space_moves_to_nodes_of_its_own_while_it_is_used() {
     SimRuntime::with_seed(1).block_on(async {
         let cluster = Cluster::of(4).await;
