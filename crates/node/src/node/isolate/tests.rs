@@ -116,7 +116,10 @@ fn a_queue_moves_to_nodes_of_its_own_while_it_is_used() {
         let isolated = cluster.node(4).isolate_queue(builds(), "builds", &[NodeId(3), NodeId(4)], None).await.unwrap();
         assert_eq!(isolated.state, SpaceState::Creating);
         for number in 0..200_u32 {
-            propose(cluster.node(u64::from(number) % 4 + 1), enqueue(number)).await;
+            // The new group changes its leader on the way. Only a request with an id is retried then.
+            let (node, id) = (cluster.node(u64::from(number) % 4 + 1), RequestId::new(&number.to_string()));
+            let proposed = node.propose_in(SpaceNumber::DEFAULT, enqueue(number).into(), id, Caller::default()).await;
+            proposed.unwrap().outcome().await.unwrap();
         }
         let group = has_moved(cluster.node(1), "builds").await;
         until("it is only there", || cluster.hosts(group) == [3, 4]).await;
