@@ -369,8 +369,9 @@ impl AccessControl {
                 identity.proofs.drain(..).partition(|proof| matches!(proof, Proof::Token(_)));
             // In older logs, every replacement counts as a loss.
             let is_exact = version.has(Feature::AddedGrants);
-            let loses_proofs =
-                other_proofs.as_ref().is_some_and(|new| !is_exact || others.iter().any(|old| !new.contains(old)));
+            let loses_proofs = other_proofs
+                .as_ref()
+                .is_some_and(|new| !is_exact || others.iter().any(|old| !new.iter().any(|it| it.covers(old))));
             let loses_grants = grants.is_some_and(|new| identity.set_grants(new.into(), now_ms, version) || !is_exact);
             identity.proofs = if revoke_tokens { Vec::new() } else { tokens };
             identity.proofs.extend(other_proofs.unwrap_or(others));

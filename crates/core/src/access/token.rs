@@ -79,6 +79,19 @@ pub enum ProofKind {
 }
 
 impl Proof {
+    /// Whether everyone who can show `other` can show this, too.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        let (Self::Claims { issuer, claims }, Self::Claims { issuer: other_issuer, claims: others }) = (self, other)
+        else {
+            return self == other;
+        };
+        let is_wider = |own: &str, other: &str| match own.strip_suffix('*') {
+            Some(prefix) => other.strip_suffix('*').unwrap_or(other).starts_with(prefix),
+            None => own == other,
+        };
+        issuer == other_issuer && claims.iter().all(|(name, own)| others.get(name).is_some_and(|it| is_wider(own, it)))
+    }
+
     pub(super) const fn kind(&self) -> ProofKind {
         match self {
             Self::Token(_) => ProofKind::Token,

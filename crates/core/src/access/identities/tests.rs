@@ -178,3 +178,29 @@ fn names_and_proofs_are_checked() {
     access.apply(Command::DeleteIssuer { name: "ci".into() }, 0, LogVersion::NEWEST).unwrap();
     assert_eq!(access.issuers().count(), 0);
 }
+
+#[test]
+fn failure_224_only_narrower_claims_are_a_revocation() {
+    let claims = |pairs: &[(&str, &str)]| {
+        let claims = pairs.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+        vec![Proof::Claims { issuer: "ci".into(), claims }]
+    };
+    let changes: [(&[_], &[_], bool); 6] = [
+        (&[("sub", "job")], &[("sub", "jo*")], false),
+        (&[("sub", "jo*")], &[("sub", "j*")], false),
+        (&[("sub", "job"), ("repo", "shop")], &[("sub", "job")], false),
+        (&[("sub", "jo*")], &[("sub", "job")], true),
+        (&[("sub", "j*")], &[("sub", "j**")], true),
+        (&[("sub", "job")], &[("sub", "job"), ("repo", "s*")], true),
+    ];
+    for (old, new, is_revocation) in changes {
+        let mut access = AccessControl::default();
+        let (grants, proofs, quotas) = (vec![Grant::everything()], claims(old), Quotas::default());
+        let token = Some(NewToken { hash: TokenHash::of("job"), ends_in_ms: None });
+        let job = CreateIdentity { name: "job".into(), grants, proofs, token, quotas, by: "".into(), is_first: true };
+        access.apply(Command::Create(job), 0, LogVersion::NEWEST).unwrap();
+        let change = Command::Update(UpdateIdentity { other_proofs: Some(claims(new)), ..update("job") });
+        let changed = access.apply(change, 0, LogVersion::NEWEST).unwrap().unwrap();
+        assert_eq!(changed.right.epoch > 0, is_revocation, "{old:?} to {new:?}");
+    }
+}
