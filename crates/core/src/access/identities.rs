@@ -361,20 +361,19 @@ impl AccessControl {
             self.refuse_person(&name)?;
         }
         // The claims with which a member logged in are not stored. So if some do not count any more, all have to log in again.
-        let is_gone = |proof: &Proof| other_proofs.as_ref().is_some_and(|new| !new.contains(proof));
+        let is_exact = version.has(Feature::AddedGrants);
+        let keeps = |new: &Proof, old: &Proof| if is_exact { new.covers(old) } else { new == old };
+        let is_gone = |old: &Proof| other_proofs.as_ref().is_some_and(|new| !new.iter().any(|it| keeps(it, old)));
         let mut proofs = self.identity(&name).into_iter().flat_map(|identity| &identity.proofs);
         let loses_members = proofs.any(|proof| matches!(proof, Proof::Claims { .. }) && is_gone(proof));
         let identity = self.change(name, |identity| {
             let (tokens, others): (Vec<_>, Vec<_>) =
                 identity.proofs.drain(..).partition(|proof| matches!(proof, Proof::Token(_)));
             // In older logs, every replacement counts as a loss.
-            let is_exact = version.has(Feature::AddedGrants);
-            let loses_proofs = other_proofs
-                .as_ref()
-                .is_some_and(|new| !is_exact || others.iter().any(|old| !new.iter().any(|it| it.covers(old))));
+            let loses_proofs = other_proofs.is_some() && !is_exact || others.iter().any(is_gone);
             let loses_grants = grants.is_some_and(|new| identity.set_grants(new.into(), now_ms, version) || !is_exact);
             identity.proofs = if revoke_tokens { Vec::new() } else { tokens };
-            identity.proofs.extend(other_proofs.unwrap_or(others));
+            identity.proofs.extend(other_proofs.clone().unwrap_or(others));
             identity.quotas = quotas.unwrap_or(identity.quotas);
             identity.right.epoch += u32::from(loses_grants || loses_proofs || revoke_tokens);
             identity.changed = Change { by, at_ms: now_ms };

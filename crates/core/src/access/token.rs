@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::has_value;
+
 /// The hash of a token. A token has 256 random bits, so the hash needs no salt.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TokenHash([u8; 32]);
@@ -85,9 +87,9 @@ impl Proof {
         else {
             return self == other;
         };
-        let is_wider = |own: &str, other: &str| match own.strip_suffix('*') {
-            Some(prefix) => other.strip_suffix('*').unwrap_or(other).starts_with(prefix),
-            None => own == other,
+        let is_wider = |own: &str, other: &str| match other.strip_suffix('*') {
+            Some(prefix) => own.ends_with('*') && has_value(prefix, own),
+            None => has_value(other, own),
         };
         issuer == other_issuer && claims.iter().all(|(name, own)| others.get(name).is_some_and(|it| is_wider(own, it)))
     }

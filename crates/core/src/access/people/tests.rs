@@ -301,3 +301,14 @@ fn a_name_in_use_is_refused_but_does_not_protect_a_person_without_grants() {
     access.apply(ann_as("bob", &[], "3"), 2, BY_SUBJECT).unwrap();
     assert_eq!(names_by_token(&access, ["1", "3", "b"]), ["-", "-", "bob"]);
 }
+
+#[test]
+fn failure_224_members_stay_logged_in_if_the_claims_of_their_group_are_widened() {
+    for (claim, stays) in [("read*", true), ("reader*", true), ("readers", false)] {
+        let mut access = with_groups();
+        enter(&mut access, "ann", &["reader"], "t");
+        let change = UpdateIdentity { other_proofs: Some(vec![members(claim)]), ..update("reader") };
+        access.apply(Command::Update(change), 0, LogVersion::NEWEST).unwrap();
+        assert_eq!(by_token(&access, "t").is_some(), stays, "{claim}");
+    }
+}
