@@ -10,7 +10,6 @@ use std::{
 };
 
 use axum::response::Response;
-use futures_util::{FutureExt as _, TryFutureExt as _, future::select_ok};
 use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -318,7 +317,7 @@ impl App {
         let node = self.backend.node();
         let result = tokio::select! {
             biased;
-            () = node.await_directory(|directory| principal.has_lost_rights(directory) || node.is_stranded()) => None,
+            () = node.await_directory(|directory| principal.has_lost_rights(directory) || node.must_abort_waits()) => None,
             result = wait => Some(result?),
         };
         // The group may not have heard of a revocation either. If this node was paused or cut off, the result may be the first news.
@@ -383,7 +382,7 @@ impl App {
     fn cannot_serve(&self) -> Failure {
         match self.backend.health() {
             Health::ReadOnly(why) if why != Unavailable::NoLeader => refusal::unavailable(&why).into(),
-            _ if self.backend.node().is_left_behind() => unverified(
+            _ if self.backend.node().is_directory_outdated() => unverified(
                 "this node has missed a change of identities, and cannot reach the leader of the catalogue; use another node",
             ),
             _ => refusal::unavailable(&Unavailable::NoLeader).into(),
@@ -395,11 +394,10 @@ impl App {
     pub(crate) async fn check_reader(&self, principal: &Principal, consistency: Consistency) -> Result<(), Failure> {
         match (principal, consistency) {
             (Principal::Identity(_), Consistency::Stale) => self.check_contact(),
-            (Principal::Identity(identity), Consistency::Linearizable) if !self.backend.has_new_directory() => {
-                let by_catalogue =
-                    self.backend.refresh_directory().map_ok(|()| principal.is_outdated(&self.backend.directory()));
-                let asked = [by_catalogue.boxed(), self.backend.is_fenced(identity.right)];
-                let (is_outdated, _) = select_ok(asked).await.map_err(refusal::read_error)?;
+            (Principal::Identity(_), Consistency::Linearizable) if !self.backend.has_new_directory() => {
+                Box::pin(self.catch_up_on_rights(Source::Leader)).await?;
+                self.confirm_rights(principal, None)?;
+                let is_outdated = principal.is_outdated(&self.backend.directory());
                 if is_outdated { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
             }
             _ => Ok(()),
@@ -408,7 +406,7 @@ impl App {
 
     /// A stale read needs no leader. But a node that is cut off would never learn that an identity has lost its rights.
     fn check_contact(&self) -> Result<(), Failure> {
-        if !self.backend.node().is_cut_off() {
+        if !self.backend.node().is_directory_expired() {
             return Ok(());
         }
         Err(unverified(

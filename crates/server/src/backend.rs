@@ -47,16 +47,6 @@ pub(crate) trait Backend: std::fmt::Debug + Send + Sync + 'static {
         self.node().catch_up_on_rights(is_stale_read)
     }
 
-    /// See [`Node::is_fenced`].
-    fn is_fenced(&self, right: willow_core::access::Right) -> BoxFuture<'_, Result<bool, ReadError>> {
-        self.node().is_fenced(right)
-    }
-
-    /// See [`Node::refresh_directory`].
-    fn refresh_directory(&self) -> BoxFuture<'_, Result<(), ReadError>> {
-        self.node().refresh_directory()
-    }
-
     /// See [`Node::spaces`] and [`Node::spaces_stale`]. Without the hidden spaces of partitions.
     fn spaces(&self, consistency: Consistency) -> BoxFuture<'_, Result<Vec<SpaceRecord>, ReadError>> {
         Box::pin(async move {

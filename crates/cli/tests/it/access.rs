@@ -12,7 +12,7 @@ use std::{
 use tempfile::TempDir;
 use willow_api::access::CreateTokenRequest;
 use willow_client::{Client, Options, Pem, Token};
-use willow_harness::{Cluster, Server, private_address};
+use willow_harness::{Cluster, ClusterOptions, Server, private_address};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
 /// Long enough for anything that ends at all, on a busy machine.
@@ -235,6 +235,31 @@ fn failure_212_a_wait_on_a_paused_node_gets_nothing_after_access_control_is_enab
     waiting.set_read_timeout(Some(PATIENCE)).and_then(|()| waiting.read_to_string(&mut response)).expect("a response");
     assert!(response.starts_with("HTTP/1.1 503"), "{response}");
     until(|| queue(token.trim())["counts"]["waiting"] == 1);
+}
+
+#[test]
+fn failure_221_the_majority_of_an_isolated_space_serves_reads_without_the_catalogue() {
+    let mut cluster = Cluster::with(PROGRAM, ClusterOptions { nodes: 5, ..Default::default() }).expect("five nodes");
+    let (url, ids) = (cluster.url(0), [0, 1, 2].map(|node| cluster.id(node).expect("an id")));
+    let willow = |line: &str, token: &str| {
+        let mut command = Command::new(PROGRAM);
+        command.args(["--server", &url]).args(line.split(' ')).env("WILLOW_TOKEN", token.trim());
+        let Output { status, stdout, .. } = command.output().expect("the program runs");
+        status.success().then(|| String::from_utf8(stdout).expect("text"))
+    };
+    let [a, b, c] = ids;
+    for line in ["space create team", &format!("space isolate team --nodes {a},{b},{c}"), "--space team queue create q"]
+    {
+        willow(line, "").expect(line);
+    }
+    let token = willow("access create root --allow admin", "").expect("a token");
+    let reads = || willow("--space team queue get q", &token).is_some();
+    until(reads);
+    for node in 2..5 {
+        cluster.node(node).kill().expect("it runs");
+    }
+    until(|| willow("--timeout 3s queue create shared", &token).is_none());
+    until(reads);
 }
 
 #[test]

@@ -80,7 +80,7 @@ impl Node {
 
     /// Whether nobody has confirmed [`Node::directory`] since the start, or for so long that it does not even justify a stale read.
     #[must_use]
-    pub fn is_cut_off(&self) -> bool {
+    pub fn is_directory_expired(&self) -> bool {
         let inner = &self.inner;
         if self.has_new_directory() || !inner.has_caught_up_once() && bugs::is_on(Bug::RestartedNodeTrustsForever) {
             return false;
@@ -131,15 +131,15 @@ impl Node {
 
     /// Whether another node has reported a change of identities that this one lacks, and no leader can send it.
     #[must_use]
-    pub fn is_left_behind(&self) -> bool {
-        self.inner.is_left_behind()
+    pub fn is_directory_outdated(&self) -> bool {
+        self.inner.is_directory_outdated()
     }
 
-    /// Whether no wait can be served here, because this node is [left behind](Node::is_left_behind), or has reached no majority of any group
+    /// Whether no wait can be served here, because this node is [outdated](Node::is_directory_outdated), or has reached no majority of any group
     /// for some seconds. [`Node::await_directory`] can wait for this.
     #[must_use]
-    pub fn is_stranded(&self) -> bool {
-        self.inner.is_stranded()
+    pub fn must_abort_waits(&self) -> bool {
+        self.inner.must_abort_waits()
     }
 
     /// Whether this node has evidence that a caller has lost these rights, although its directory may not say so. `None` is a caller
@@ -159,22 +159,6 @@ impl Node {
             }
             changed.await;
         }
-    }
-
-    /// Whether an identity has lost these rights, by the fences of the first group with data. This needs no leader of the catalogue.
-    ///
-    /// # Errors
-    /// If that group has no leader.
-    pub fn is_fenced(&self, right: Right) -> BoxFuture<'_, Result<bool, ReadError>> {
-        Box::pin(self.read(move |machine| machine.is_fenced(right)))
-    }
-
-    /// Asks the leader for changes of [`Node::directory`].
-    ///
-    /// # Errors
-    /// If no leader answers.
-    pub fn refresh_directory(&self) -> BoxFuture<'_, Result<(), ReadError>> {
-        Box::pin(self.inner.refresh_directory())
     }
 
     /// Changes who may do what. When this returns, this node and a majority of all nodes know the change. The others learn of
@@ -202,7 +186,7 @@ impl Node {
             let next = machine::Command::RaiseVersion { to: LogVersion::FIRST };
             inner.catalogue.propose(next.into(), None, Caller::default()).await?.outcome().await?;
             let unread = |error: ReadError| ProposeError::OutcomeUnknown { reason: error.to_string() };
-            self.refresh_directory().await.map_err(unread)?;
+            inner.refresh_directory().await.map_err(unread)?;
             inner.spread_changes().await;
             let identity = if let Outcome::Identity(identity) = changed { Some(*identity) } else { None };
             // If the request was retried, the node that had it first may not have got this far.
@@ -353,10 +337,10 @@ impl Inner {
         if self.has_new_directory() {
             self.note_confirmation();
         }
-        self.end_waits_if_stranded();
+        self.abort_waits_if_needed();
     }
 
-    /// See [`Node::is_cut_off`].
+    /// See [`Node::is_directory_expired`].
     fn note_confirmation(&self) {
         self.confirmations.last_ms.store(self.catalogue.clock.monotonic_ms(), Ordering::SeqCst);
     }

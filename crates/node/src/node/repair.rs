@@ -77,7 +77,7 @@ impl Inner {
             self.repair_watch.is_unfinished.load(Ordering::Acquire) && !bugs::is_on(Bug::ReadyDuringRepair);
         match (self.data.health.get(), outage) {
             (_, Some(diverged @ Unavailable::Diverged(_))) => Health::ReadOnly(diverged),
-            (Health::Ready | Health::Slow, None) if self.is_data_stalled() || self.is_left_behind() => {
+            (Health::Ready | Health::Slow, None) if self.is_data_stalled() || self.is_directory_outdated() => {
                 Health::ReadOnly(Unavailable::NoLeader)
             }
             (Health::Ready | Health::Slow, None) if is_in_repair => Health::ReadOnly(Unavailable::Repairing),

@@ -97,8 +97,8 @@ fn failure_203_a_restarted_node_does_not_trust_the_rights_that_it_has_stored() {
             is_honest &= !node.has_new_directory() || node.directory().by_token("guest", 0).is_none();
             sleep_ms(1).await;
         }
-        assert!(node.is_fenced(guest.right).await.unwrap());
-        node.refresh_directory().await.unwrap();
+        assert!(node.knows_of_revocation(Some(guest.right)));
+        node.inner.refresh_directory().await.unwrap();
         is_honest && node.has_new_directory()
     });
 }
@@ -200,7 +200,7 @@ fn failure_219_a_revocation_reaches_a_group_whose_leader_has_not_heard_of_it() {
         first.transfer_leader(GroupId::DATA, NodeId(3)).await.unwrap();
         let has_noticed = AtomicBool::new(false);
         let notice = async {
-            cut_off.await_directory(|_| cut_off.is_stranded()).await;
+            cut_off.await_directory(|_| cut_off.must_abort_waits()).await;
             has_noticed.store(true, Ordering::Relaxed);
         };
         let revoke = async {
@@ -222,14 +222,14 @@ fn failure_220_a_node_without_a_majority_trusts_its_identities_only_for_some_sec
         cluster.crash(0);
         cluster.crash(1);
         let node = cluster.node(3);
-        assert!(serves(node, true).await && !node.is_cut_off());
+        assert!(serves(node, true).await && !node.is_directory_expired());
         sleep_ms(TRUSTED_ALONE_MS + 1_000).await;
-        assert!(serves(node, true).await && node.is_cut_off());
+        assert!(serves(node, true).await && node.is_directory_expired());
         cluster.crash(2);
         cluster.start(2).await;
         let node = cluster.node(3);
         assert!(serves(node, true).await && node.has_secret());
-        node.is_cut_off()
+        node.is_directory_expired()
     });
 }
 
@@ -262,11 +262,11 @@ fn failure_222_a_node_that_is_cut_off_sends_its_waiters_away_while_they_have_the
         let within = |ms| Duration::from_millis(ms);
         let tasks = node.inner.tasks.as_ref();
         let (is_noticed, ended) = tokio::join!(
-            timeout(tasks, within(6_000), node.await_directory(|_| node.is_stranded())),
+            timeout(tasks, within(6_000), node.await_directory(|_| node.must_abort_waits())),
             timeout(tasks, within(willow_core::limits::CALLER_AWAY_MS), waiting),
         );
         assert_eq!(is_noticed.is_some(), ended.is_some());
-        assert!(!cluster.node(2).is_stranded());
+        assert!(!cluster.node(2).must_abort_waits());
         ended.is_some_and(|ended| ended.is_err())
     });
 }

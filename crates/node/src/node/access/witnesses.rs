@@ -26,7 +26,7 @@ use crate::{GroupId, NodeId, ReadError};
 /// The pause before the other nodes are asked again, in ms.
 const ASK_AGAIN_MS: u64 = 50;
 /// How long a node without any majority keeps its waits, in ms. Their callers must reach another node before they lose their positions.
-const STRANDED_MS: u64 = 4_000;
+const KEEP_WAITS_MS: u64 = 4_000;
 /// How often a change looks whether another node has it, in ms.
 const POLL_MS: u64 = 5;
 
@@ -79,17 +79,17 @@ impl Inner {
         if self.has_heard_of_change() || is_deposed(known) {
             self.catalogue.begin_contact();
         }
-        self.end_waits_if_stranded();
+        self.abort_waits_if_needed();
     }
 
-    pub(super) fn end_waits_if_stranded(&self) {
-        if self.is_stranded() {
+    pub(super) fn abort_waits_if_needed(&self) {
+        if self.must_abort_waits() {
             self.directory_changed.notify_waiters();
         }
     }
 
-    /// See [`crate::Node::is_stranded`].
-    pub(super) fn is_stranded(&self) -> bool {
+    /// See [`crate::Node::must_abort_waits`].
+    pub(super) fn must_abort_waits(&self) -> bool {
         let unconfirmed_ms =
             || self.catalogue.clock.monotonic_ms().saturating_sub(self.confirmations.last_ms.load(Ordering::SeqCst));
         let has_no_majority = || {
@@ -100,7 +100,7 @@ impl Inner {
         };
         !self.catalogue.has_contact()
             && (self.has_heard_of_change()
-                || unconfirmed_ms() > STRANDED_MS && has_no_majority() && !bugs::is_on(Bug::CutOffNodeKeepsWaits))
+                || unconfirmed_ms() > KEEP_WAITS_MS && has_no_majority() && !bugs::is_on(Bug::CutOffNodeKeepsWaits))
     }
 
     /// Whether another node leads the group, and lacks a change that this one has.
@@ -115,8 +115,8 @@ impl Inner {
         self.confirmations.heard.load(Ordering::SeqCst) > self.directory.read().changes
     }
 
-    /// See [`crate::Node::is_left_behind`].
-    pub(in crate::node) fn is_left_behind(&self) -> bool {
+    /// See [`crate::Node::is_directory_outdated`].
+    pub(in crate::node) fn is_directory_outdated(&self) -> bool {
         !self.catalogue.has_contact() && self.has_heard_of_change()
     }
 
