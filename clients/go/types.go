@@ -448,8 +448,8 @@ type CancelItemReply struct {
 // CancelReply says whether something was taken back.
 type CancelReply struct {
 	// True if Willow has ended a wait, or has revoked what the request was given. If false, either the request has not
-	// arrived yet, and Willow will refuse it. Or it has made a change that cannot be undone, such as a session that has
-	// since taken a lock in a partitioned space.
+	// arrived yet, and Willow will refuse it. Or what it was given has already ended. Or it has made a change that
+	// cannot be undone, such as a session that has since taken a lock in a partitioned space.
 	Undone bool `json:"undone"`
 }
 

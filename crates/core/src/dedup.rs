@@ -159,7 +159,7 @@ impl Dedup {
             Outcome::Queue(queue::Outcome::Enqueued(results)) if as_sent.is_some() && results.len() == 1 => {
                 (known(RecordedAnswer::Whole(Box::new(outcome.clone()))), expires_ms(id, now_ms))
             }
-            outcome => (known(RecordedAnswer::of(outcome)), expires_ms(id, now_ms)),
+            outcome => (known(RecordedAnswer::of(outcome, version)), expires_ms(id, now_ms)),
         };
         self.insert(
             Record {
@@ -183,7 +183,7 @@ impl Dedup {
             && outcome.has_changed()
             && !bugs::is_on(Bug::WaitNotRecorded)
         {
-            let answer = Answer::Known(RecordedAnswer::of(outcome).encode(version));
+            let answer = Answer::Known(RecordedAnswer::of(outcome, version).encode(version));
             self.insert(Record { answer, expires_ms: expires_ms(record.id, now_ms), ..record }, version);
         }
     }
@@ -377,7 +377,7 @@ impl Record {
 
     /// Whether it is a dequeue that got no item.
     pub(crate) fn got_nothing(&self) -> bool {
-        let nothing = RecordedAnswer::of(&queue::Outcome::Dequeued(Vec::new()).into());
+        let nothing = RecordedAnswer::Dequeued(Vec::new());
         matches!(&self.answer, Answer::Known(bytes) if RecordedAnswer::decode(bytes) == nothing)
     }
 

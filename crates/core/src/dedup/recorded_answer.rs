@@ -6,13 +6,13 @@ use willow_model::{Id, Kind, Revision};
 
 use crate::partition_map::ValueHash;
 use crate::{
-    LogVersion, Outcome,
+    Feature, LogVersion, Outcome,
     ids::id_of,
     limiter::{self, Costs},
     locker,
     queue::{self},
     types::{
-        limit::{CounterView, HoldView, Incremented},
+        limit::{Blocking, CounterView},
         queue_outcome::{Delivered, Enqueued, How, Settled},
     },
 };
@@ -29,6 +29,8 @@ pub(crate) enum RecordedAnswer {
         hold: Option<Id>,
         #[serde(rename = "+14 costs")]
         costs: Costs,
+        #[serde(rename = "+23 shadow_denied_by")]
+        shadow_denied_by: Vec<Blocking>,
     },
     /// A decrement or a set counter.
     Counter(RecordedCounter),
@@ -85,13 +87,17 @@ pub(crate) enum RecordedItem {
 }
 
 impl RecordedAnswer {
-    pub(crate) fn of(outcome: &Outcome) -> Self {
+    pub(crate) fn of(outcome: &Outcome, version: LogVersion) -> Self {
         match outcome {
             Outcome::Limit(limiter::Outcome::Incremented(incremented)) => Self::Incremented {
                 counter: RecordedCounter::of(&incremented.counter),
                 added: incremented.amount,
                 costs: incremented.costs.clone(),
                 hold: incremented.hold.as_ref().map(|hold| hold.id),
+                shadow_denied_by: match version.has(Feature::AddedGrants) {
+                    true => incremented.shadow_denied_by.clone(),
+                    false => Vec::new(),
+                },
             },
             Outcome::Limit(limiter::Outcome::Counter(counter)) => Self::Counter(RecordedCounter::of(counter)),
             Outcome::Limit(limiter::Outcome::Rule(rule)) => Self::Rule(rule.id),
@@ -167,16 +173,6 @@ impl RecordedCounter {
         };
         let Self { id, amount, held, revision, costs } = self;
         Some(CounterView { id, key_values: key_values.clone(), amount, held, revision, costs })
-    }
-
-    /// The answer to an increment. Shadow rules that would have denied it are not recorded.
-    pub(crate) fn incremented(
-        self,
-        command: &limiter::Command,
-        (amount, costs): (u64, Costs),
-        hold: Option<HoldView>,
-    ) -> Option<Incremented> {
-        Some(Incremented { counter: self.view(command)?, amount, hold, shadow_denied_by: Vec::new(), costs })
     }
 }
 

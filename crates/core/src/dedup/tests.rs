@@ -211,7 +211,7 @@ fn failure_20_batches_are_remembered_compactly() {
         }
     };
     let answers: Vec<_> = (0..).zip(&command.items).map(answer).collect();
-    let bytes = RecordedAnswer::of(&Outcome::Queue(queue::Outcome::Enqueued(answers.clone()))).encode(NEWEST);
+    let bytes = RecordedAnswer::of(&Outcome::Queue(queue::Outcome::Enqueued(answers.clone())), NEWEST).encode(NEWEST);
     // In half of the updates, the item differs from the one before.
     assert!(bytes.len() < 12_000, "{} bytes", bytes.len());
     let RecordedAnswer::Enqueued(recorded) = RecordedAnswer::decode(&bytes) else { panic!("another answer") };
@@ -219,7 +219,7 @@ fn failure_20_batches_are_remembered_compactly() {
 
     let acks: Vec<_> =
         (0..1000).map(|number| if number == 7 { Err(queue::Error::NoSuchItem) } else { Ok(()) }).collect();
-    let bytes = RecordedAnswer::of(&Outcome::Queue(queue::Outcome::Acked(acks.clone()))).encode(NEWEST);
+    let bytes = RecordedAnswer::of(&Outcome::Queue(queue::Outcome::Acked(acks.clone())), NEWEST).encode(NEWEST);
     assert!(bytes.len() < 10, "{} bytes", bytes.len());
     let RecordedAnswer::Acked(recorded) = RecordedAnswer::decode(&bytes) else { panic!("another answer") };
     assert_eq!(recorded.list(), acks);

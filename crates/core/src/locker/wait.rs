@@ -142,28 +142,29 @@ impl Locker {
         }
     }
 
-    /// Undoes a grant whose answer did not reach the caller.
-    pub(crate) fn undo_lost_answer(&mut self, granted: &Outcome, cx: &mut Context) {
+    /// Undoes a grant whose answer did not reach the caller. Returns whether any of it was left.
+    pub(crate) fn undo_lost_answer(&mut self, granted: &Outcome, cx: &mut Context) -> bool {
         match granted {
             Outcome::Acquired(acquired) => self.undo(acquired, cx),
             Outcome::Session(Session { session, .. }) => {
-                if let Ok(slot) = self.live_session(*session, cx.now_ms) {
-                    self.end(slot, cx);
-                }
+                self.live_session(*session, cx.now_ms).map(|slot| self.end(slot, cx)).is_ok()
             }
-            _ => {}
+            _ => false,
         }
     }
 
-    fn undo(&mut self, acquired: &Acquired, cx: &mut Context) {
+    fn undo(&mut self, acquired: &Acquired, cx: &mut Context) -> bool {
+        let mut is_undone = false;
         for grant in &acquired.locks {
             // Whatever has already ended needs no undoing.
             if let Ok((lock, token)) = self.find_grant(grant.lock, acquired.session, Some(grant.token), cx.now_ms) {
                 self.undo_grant(lock, token, cx);
                 self.serve(Changes::of([lock]), cx);
+                is_undone = true;
             }
         }
         self.end_if_idle(acquired.session, cx);
+        is_undone
     }
 
     /// The error for a lock that is not available, for a waiter at this position in the wait queue.

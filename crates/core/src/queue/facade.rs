@@ -276,7 +276,12 @@ impl Queues {
         dequeue::wait_expired(self, slot, cx)
     }
 
-    pub(crate) fn return_lost_deliveries(&mut self, deliveries: &[Delivered], limiter: &mut Limiter, cx: &mut Context) {
+    pub(crate) fn return_lost_deliveries(
+        &mut self,
+        deliveries: &[Delivered],
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> bool {
         dequeue::return_lost_deliveries(self, deliveries, limiter, cx)
     }
 

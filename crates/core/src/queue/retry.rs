@@ -10,10 +10,7 @@ use crate::{Context, access::Reach, ids::Selector};
 
 /// The deliveries of a dequeue whose leases have not ended.
 pub(super) fn running_deliveries(queues: &Queues, deliveries: &[Delivered], cx: &Context) -> Vec<Delivery> {
-    let running = |delivered: &Delivered| {
-        let queue = queues.channel_row(queues.item_row(queues.items.slot(&delivered.item)?).channel).queue;
-        delivery_view(queues, queues.delivery(queue, delivered, cx.now_ms).ok()?, cx)
-    };
+    let running = |delivered| delivery_view(queues, queues.running_item(delivered, cx.now_ms)?, cx);
     deliveries.iter().filter_map(running).collect()
 }
 

@@ -14,6 +14,7 @@ use crate::{
     ids::id_of,
     limiter, limits, locker, queue,
     table::Slot,
+    types::limit::Incremented,
 };
 
 impl Space {
@@ -135,9 +136,8 @@ impl Space {
                     Some(reach) => self.part_within(recorded, reach),
                     None => Some(recorded),
                 };
-                let is_left = allowed.as_ref().is_some_and(|it| self.has_grant_left(it));
-                allowed.inspect(|it| self.take_back(it));
-                is_left
+                // An older log also reports a grant that has already ended.
+                allowed.is_some_and(|it| self.take_back(&it) || it.is_grant() && !self.cx.has(Feature::AddedGrants))
             }
             None => false,
         };
@@ -153,17 +153,6 @@ impl Space {
         self.limiter.cancel_wait(waiter, &why, &mut self.cx);
         self.queues.cancel_result_wait(waiter, &why, &mut self.cx);
         self.queues.end_wait(waiter, Err(why), &mut self.cx);
-    }
-
-    /// Whether there is something to take back. A session may have moved to a partition with its first lock.
-    fn has_grant_left(&self, recorded: &RecordedAnswer) -> bool {
-        let is_nothing = match recorded {
-            RecordedAnswer::Dequeued(deliveries) => deliveries.is_empty(),
-            recorded => {
-                recorded.session().is_some_and(|session| self.locker.locks_held_by(session, self.cx.now_ms).is_none())
-            }
-        };
-        recorded.is_grant() && !(is_nothing && self.cx.has(Feature::AddedGrants))
     }
 
     /// The part of an answer that its caller may still give back, if there is one.
@@ -195,21 +184,19 @@ impl Space {
         is_left.then_some(recorded)
     }
 
-    /// Undoes a grant whose answer reached no client. Skips everything that has already ended.
-    fn take_back(&mut self, recorded: &RecordedAnswer) {
+    /// Undoes a grant whose answer reached no client. Skips everything that has ended or moved, and returns whether anything was left.
+    fn take_back(&mut self, recorded: &RecordedAnswer) -> bool {
         match recorded {
             RecordedAnswer::Whole(outcome) => {
-                if let Outcome::Lock(granted) = &**outcome {
-                    self.locker.undo_lost_answer(granted, &mut self.cx);
-                }
+                matches!(&**outcome, Outcome::Lock(granted) if self.locker.undo_lost_answer(granted, &mut self.cx))
             }
-            RecordedAnswer::Incremented { counter, added, hold, costs } => {
-                self.limiter.undo_lost_answer(counter.id(), &limiter::Demand::new(*added, costs), *hold, &mut self.cx);
+            RecordedAnswer::Incremented { counter, added, hold, costs, .. } => {
+                self.limiter.undo_lost_answer(counter.id(), &limiter::Demand::new(*added, costs), *hold, &mut self.cx)
             }
             RecordedAnswer::Dequeued(deliveries) | RecordedAnswer::Settled(_, deliveries) => {
                 self.queues.return_lost_deliveries(deliveries, &mut self.limiter, &mut self.cx)
             }
-            _ => {}
+            _ => false,
         }
     }
 
@@ -228,11 +215,13 @@ impl Space {
                 self.refresh(command, &mut outcome)?;
                 Some(*outcome)
             }
-            (RecordedAnswer::Incremented { counter, added, hold, costs }, Command::Limit(command)) => {
+            (
+                RecordedAnswer::Incremented { counter, added, hold, costs, shadow_denied_by },
+                Command::Limit(command),
+            ) => {
                 let hold = hold.map(|hold| limiter.hold_now(hold, cx)).transpose()?;
-                counter
-                    .incremented(command, (added, costs), hold)
-                    .map(|answer| limiter::Outcome::Incremented(answer).into())
+                let answer = |counter| Incremented { counter, amount: added, hold, shadow_denied_by, costs };
+                counter.view(command).map(|counter| limiter::Outcome::Incremented(answer(counter)).into())
             }
             (RecordedAnswer::Counter(counter), Command::Limit(command)) => {
                 counter.view(command).map(|counter| limiter::Outcome::Counter(counter).into())

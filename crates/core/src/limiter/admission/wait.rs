@@ -459,31 +459,31 @@ impl Limiter {
         }
     }
 
-    /// Undoes an increment whose answer did not reach the caller.
+    /// Undoes an increment whose answer did not reach the caller. Returns whether any of it was left.
     pub(crate) fn undo_lost_answer(
         &mut self,
         counter: willow_model::Id,
         added: &Demand,
         hold: Option<willow_model::Id>,
         cx: &mut Context,
-    ) {
+    ) -> bool {
         match hold {
-            Some(hold) => {
-                self.release_if_held(hold, cx);
-            }
+            Some(hold) => self.release_if_held(hold, cx).is_some(),
             None => self.undo_increment(counter, added, cx),
         }
     }
 
-    fn undo_increment(&mut self, counter: willow_model::Id, added: &Demand, cx: &mut Context) {
-        let Some(slot) = self.counters.rows.slot(&counter) else { return };
+    fn undo_increment(&mut self, counter: willow_model::Id, added: &Demand, cx: &mut Context) -> bool {
+        let Some(slot) = self.counters.rows.slot(&counter) else { return false };
         // Less may be left if a request has set the counter or decremented it since.
         let row = self.counters.row(slot);
         let left = Demand { weight: added.weight.min(row.free), costs: added.costs.within(&row.free_costs) };
-        if left.weight > 0 {
+        let is_left = left.weight > 0;
+        if is_left {
             let freed_buckets = self.subtract(slot, Amounts::free(left), cx);
             self.serve_due(freed_buckets, cx);
         }
+        is_left
     }
 
     /// Rebuilds the wait queues after a restore. The rules are there already.

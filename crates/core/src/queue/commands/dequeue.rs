@@ -140,15 +140,17 @@ pub(in crate::queue) fn wait_expired(queues: &mut Queues, slot: Slot<Consumer>, 
 }
 
 /// Returns items whose delivery did not reach the consumer: as many as the entry has time for, and the rest in a
-/// job.
+/// job. The result is whether any of them was still in flight.
 pub(in crate::queue) fn return_lost_deliveries(
     queues: &mut Queues,
     deliveries: &[Delivered],
     limiter: &mut Limiter,
     cx: &mut Context,
-) {
+) -> bool {
+    let is_running = deliveries.iter().any(|delivered| queues.running_item(delivered, cx.now_ms).is_some());
     let left = return_items(queues, deliveries, limiter, cx);
     return_later(&mut queues.lost_deliveries, deliveries[..left].to_vec(), cx);
+    is_running
 }
 
 /// Continues to return such items.
@@ -177,9 +179,7 @@ fn return_items(queues: &mut Queues, deliveries: &[Delivered], limiter: &mut Lim
             return left + 1;
         }
         cx.work.spend(ITEM_RETURNED);
-        let Some(slot) = queues.items.slot(&delivered.item) else { continue };
-        let queue = queues.channel_row(queues.item_row(slot).channel).queue;
-        if let Ok(slot) = queues.delivery(queue, delivered, cx.now_ms) {
+        if let Some(slot) = queues.running_item(delivered, cx.now_ms) {
             release_unstarted(queues, slot, limiter, cx);
         }
     }

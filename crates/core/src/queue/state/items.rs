@@ -249,6 +249,12 @@ impl Queues {
         Some(item)
     }
 
+    /// Like [`Queues::delivery`], in whichever queue the item is.
+    pub(in crate::queue) fn running_item(&self, delivered: &Delivered, now_ms: u64) -> Option<Slot<Item>> {
+        let queue = self.channel_row(self.items.by_key(&delivered.item)?.channel).queue;
+        self.delivery(queue, delivered, now_ms).ok()
+    }
+
     /// Finds the running delivery with this lease token. A lease that ends at this very moment counts as ended: its
     /// deadline will be handled next, and must not be moved.
     pub(in crate::queue) fn delivery(

@@ -192,6 +192,27 @@ async fn failure_214_a_cancellation_gives_back_only_what_is_in_scope() {
 }
 
 #[tokio::test]
+async fn failure_218_a_cancellation_undoes_nothing_that_has_ended() {
+    for is_partitioned in [false, true] {
+        let guarded = shop(is_partitioned).await;
+        enqueue(&guarded, &["a"]).await;
+        let post = async |path: &str, body: Value| guarded.server.post(path, &body).await.ok(200);
+        let key_values = json!({"tenant": "a"});
+        let item = post("/v1/queues/q/dequeue", json!({"request_id": "item"})).await["items"][0].take();
+        let ack = format!("/v1/queues/q/items/{}/ack", item["item"].as_str().unwrap());
+        post(&ack, json!({"lease_token": item["lease_token"]})).await;
+        let held = post("/v1/locks", json!({"request_id": "lock", "key_values": key_values})).await;
+        let release = format!("/v1/locks/{}/release", held["locks"][0]["lock"].as_str().unwrap());
+        post(&release, json!({"session": held["session"]})).await;
+        post("/v1/limiter/counters/increment", json!({"request_id": "amount", "key_values": key_values})).await;
+        post("/v1/limiter/counters/decrement", json!({"key_values": key_values})).await;
+        for id in ["item", "lock", "amount"] {
+            assert_eq!(post("/v1/requests/cancel", json!({"request_id": id})).await["undone"], false, "{id}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_dequeue_waits_on_if_its_grants_are_only_reordered() {
     let guarded = shop(false).await;
     let team = Identity::with(&guarded, &["a", "b"]).await;

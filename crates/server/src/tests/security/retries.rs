@@ -193,3 +193,15 @@ async fn failure_216_a_retry_is_replayed_although_its_command_was_built_from_wha
         }
     }
 }
+
+#[tokio::test]
+async fn a_replayed_increment_names_the_same_shadow_rules() {
+    let guarded = shop(false).await;
+    let rule = json!({"name": "trial", "key_values": {"tenant": {"any": true}}, "limit": 1, "mode": "shadow"});
+    guarded.server.post("/v1/limiter/rules", &rule).await.ok(201);
+    let increment = json!({"request_id": "1", "key_values": {"tenant": "a"}, "amount": 2});
+    for _ in 0..2 {
+        let counted = guarded.server.post("/v1/limiter/counters/increment", &increment).await.ok(200);
+        assert_eq!(counted["shadow_denied_by"][0]["rule_name"], "trial");
+    }
+}
