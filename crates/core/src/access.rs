@@ -30,11 +30,11 @@ pub use identity::{Change, Error, GRANTS, Identity, IdentityNumber, PROOFS, Quot
 pub use issuers::{ClientSecret, Issuer, Keys, LOGIN_MS, Provider};
 pub use own_name::can_choose;
 pub(crate) use own_name::{MARK as NAME_MARK, chosen_part};
-pub use people::{Claims, LogIn, has_value};
+pub use people::{Claims, LogIn};
 pub use permission::{Permission, PermissionSet, Role};
 pub use reach::{Reach, UndoReach};
 pub use scope::Scope;
-pub use token::{NewToken, Token, TokenHash};
+pub use token::{NewToken, Token, TokenHash, has_value};
 pub use token::{Proof, ProofKind};
 pub use token_uses::TokenUse;
 

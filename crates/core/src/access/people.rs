@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     AccessControl, Grant, NewToken, TokenHash,
     identity::{Change, Error, GRANTS, Identity, NAME_BYTES, Person, Quotas, TEXT_BYTES, too_much},
-    token::Proof,
+    token::{Proof, has_value},
 };
 use crate::{Feature, LogVersion, table::Slot};
 
@@ -54,12 +54,6 @@ pub struct LogIn {
 struct Rights {
     grants: Arc<[Grant]>,
     quotas: Quotas,
-}
-
-/// Whether a claim has the value that a proof asks for. A `*` at its end stands for anything.
-#[must_use]
-pub fn has_value(value: &str, wanted: &str) -> bool {
-    wanted.strip_suffix('*').map_or(value == wanted, |start| value.starts_with(start))
 }
 
 impl Identity {

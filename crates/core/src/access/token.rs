@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::has_value;
-
 /// The hash of a token. A token has 256 random bits, so the hash needs no salt.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TokenHash([u8; 32]);
@@ -78,6 +76,12 @@ pub enum ProofKind {
     Certificate,
     /// See [`Proof::Claims`].
     Claims,
+}
+
+/// Whether a claim has the value that a proof asks for. A `*` at its end stands for anything.
+#[must_use]
+pub fn has_value(value: &str, wanted: &str) -> bool {
+    wanted.strip_suffix('*').map_or(value == wanted, |start| value.starts_with(start))
 }
 
 impl Proof {

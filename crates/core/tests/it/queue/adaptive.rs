@@ -135,7 +135,6 @@ fn a_heavy_item_starts_under_a_lowered_limit_and_long_jobs_raise_it() {
     let mut bench = bench_with(rule(Limit::At(20), ADAPTIVE), 2);
     let running = bench.all();
     bench.signal(&running, Signal::Overloaded);
-    bench.cancel();
     bench.enqueue(crate::support::queue::with(item("host=a", "heavy"), |options| options.weight = Some(15)));
     assert_eq!((bench.current(), bench.all().len()), (Some(1), 1));
 
