@@ -4,7 +4,7 @@
 //!  request ──► New: done ──► Waiting ──► Known ──► forgotten: old, or others need the capacity
 //!     │                         │          │
 //!     └ retry: the same ◄───────┴──────────┤ taken back: no client has seen it; a retry is executed again
-//!                                          └ cancelled: a retry is refused
+//!                                          └ cancelled: a retry is refused, unless the request has had an effect that stays
 //! ```
 //! Only requests that changed something are recorded. If a request was refused, a retry executes it again.
 
@@ -221,17 +221,20 @@ impl Dedup {
         }
     }
 
-    /// Refuses this request from now on. The caller of this function must undo what it returns.
-    pub(crate) fn cancel(&mut self, id: RequestId, now_ms: u64, version: LogVersion) -> Option<LeftBehind> {
-        let record = self.records.slot(&id).and_then(|slot| self.remove(slot));
-        let left = record.as_ref().and_then(Record::left);
+    /// What a cancellation of this request has to undo.
+    pub(crate) fn left_behind(&self, id: &RequestId) -> Option<LeftBehind> {
+        self.records.by_key(id)?.left()
+    }
+
+    /// Refuses this request from now on.
+    pub(crate) fn cancel(&mut self, id: RequestId, now_ms: u64, version: LogVersion) {
+        self.records.slot(&id).and_then(|slot| self.remove(slot));
         let (command, calls) = (Fingerprint::default(), Box::default());
         let (answer, expires_ms) = (Answer::Cancelled, expires_ms(id, now_ms));
         self.insert(
             Record { id, command, answer, calls, expires_ms, number: 0, value_hash: None, is_anchor: false },
             version,
         );
-        left
     }
 
     /// Drops an answer that names an erased value. A retry is refused, because it would bring the value back.
@@ -375,6 +378,11 @@ impl Record {
         matches!(self.answer, Answer::Waiting(_))
     }
 
+    /// Whether it only notes a cancellation. That does not know the value of its request, so every partition has such a note.
+    pub(crate) fn is_cancellation(&self) -> bool {
+        self.answer == Answer::Cancelled && self.command == Fingerprint::default()
+    }
+
     /// Whether it is a dequeue that got no item.
     pub(crate) fn got_nothing(&self) -> bool {
         let nothing = RecordedAnswer::Dequeued(Vec::new());
@@ -490,6 +498,14 @@ impl Dedup {
             && record.delivered().is_some_and(|items| !items.is_empty())
         {
             (record.id, record.is_anchor) = (record.id.displaced(), false);
+        }
+        // The cancellation has left this answer in place, or has yet to see it.
+        if version.has(Feature::AddedGrants)
+            && self.records.by_key(&record.id).is_some_and(Record::is_cancellation)
+            && record.known_answer().is_some()
+            && !record.got_nothing()
+        {
+            self.records.slot(&record.id).and_then(|slot| self.remove(slot));
         }
         let is_new = self.records.slot(&record.id).is_none();
         if is_new {

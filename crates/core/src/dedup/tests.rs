@@ -165,10 +165,12 @@ fn a_report_about_an_attempt_does_not_affect_the_next_one() {
 #[test]
 fn a_cancelled_request_is_refused_also_if_it_comes_only_then() {
     let mut dedup = Dedup::default();
-    assert_eq!(dedup.cancel(first("a").id, 0, NEWEST), None);
+    assert_eq!(dedup.left_behind(&first("a").id), None);
+    dedup.cancel(first("a").id, 0, NEWEST);
     assert_eq!(dedup.status(&first("a"), NEWEST), RequestStatus::Cancelled);
     dedup.record(&first("b"), &Outcome::Waiting(WaiterId(7)), 0, NEWEST);
-    assert_eq!(dedup.cancel(first("b").id, 0, NEWEST), Some(LeftBehind::Wait(WaiterId(7))));
+    assert_eq!(dedup.left_behind(&first("b").id), Some(LeftBehind::Wait(WaiterId(7))));
+    dedup.cancel(first("b").id, 0, NEWEST);
     assert_eq!(dedup.status(&first("b"), NEWEST), RequestStatus::Cancelled);
     assert!(dedup.waiting.is_empty());
 }

@@ -1,9 +1,11 @@
 //! The registry of the Queue's operations. The log knows each by its position, so new ones go at the end.
 
-use willow_model::Id;
+use willow_model::{Id, Kind};
 
+use super::reads::lookup::GetChannel;
 use crate::{
     Context,
+    ids::id_of,
     limiter::{Limiter, Renewal},
 };
 
@@ -126,5 +128,18 @@ impl Command {
     #[must_use]
     pub fn queue(&self) -> Option<Id> {
         self.declaration().queue()
+    }
+
+    /// The channel that a replay of the command shows.
+    #[must_use]
+    pub fn replayed_channel(&self) -> Option<GetChannel> {
+        let (queue, channel) = match self {
+            Self::PatchMetadata(it) => (&it.queue, it.channel),
+            Self::PrepareChannel(it) => {
+                (&it.queue, Id::derive(Kind::Channel, Some(id_of(&it.queue)), it.key_values.as_bytes()))
+            }
+            _ => return None,
+        };
+        Some(GetChannel { queue: queue.clone(), channel })
     }
 }

@@ -287,8 +287,10 @@ impl Answer for Locate {
     fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<Location> {
         let key = &space.as_partition()?.key;
         let owner_of = |id| space.owner_of_id(id, self.queue);
-        let recorded =
-            || Some(space.dedup.records.by_key(&self.request?).filter(|record| !record.is_waiting())?.value_hash);
+        let recorded = || {
+            let record = space.dedup.records.by_key(&self.request?)?;
+            (!record.is_waiting() && !record.is_cancellation()).then_some(record.value_hash)
+        };
         Ok(Step::Done(match self.id.and_then(owner_of).map(|owner| owner.hash(key)) {
             Some(Some(hash)) if space.owns(hash) => Location::Value(hash),
             Some(Some(hash)) => Location::Bound(hash),

@@ -19,8 +19,9 @@ use willow_model::{
 };
 
 use crate::{
-    Command, Outcome, Reply, Request, Space,
+    Command, Outcome, Refusal, Reply, Request, Space,
     command::partition::{Expectation, PartitionCommand, Route},
+    dedup::Record,
     limiter, locker,
     partition_map::{HashRange, Owners, ValueHash},
     queue,
@@ -176,7 +177,11 @@ impl Space {
         mut command: Command,
     ) -> Reply {
         self.check_route(route, &command)?;
-        let Route { expects, is_copy, records_empty, borrow_ms, anchor, repeats } = route.unwrap_or_default();
+        let Route { expects, is_copy, records_empty, borrow_ms, anchor, repeats, part_of } = route.unwrap_or_default();
+        let new_request = request.filter(|request| self.dedup.records.slot(&request.id).is_none());
+        if new_request.and(part_of).and_then(|id| self.dedup.records.by_key(&id)).is_some_and(Record::is_cancellation) {
+            return Err(Refusal::WaitCancelled);
+        }
         let anchored = request.filter(|_| anchor.is_some());
         if let Some(retry) =
             anchored.filter(|it| self.dedup.is_retry(it, self.cx.version) || self.dedup.is_contested(it.id))
@@ -215,7 +220,6 @@ impl Space {
             entropy = hash.tagged_id(entropy as u64).to_u128();
             increment.wait_ms = increment.wait_ms.max(borrow_ms);
         }
-        let new_request = request.filter(|request| self.dedup.records.slot(&request.id).is_none());
         (self.cx.value_hash, self.cx.is_copy) = (hash, is_copy);
         let reply = match (anchor, new_request) {
             (Some(Anchor::Record), Some(_)) => Ok(queue::Outcome::Dequeued(Vec::new()).into()),

@@ -1,9 +1,6 @@
 //! Handles callers who retry a request, leave, come back, or cancel.
 
-use willow_model::{
-    Id, Kind,
-    bugs::{self, Bug},
-};
+use willow_model::bugs::{self, Bug};
 
 use crate::{
     Command, Feature, Outcome, Refusal, Reply, Space, WaiterId,
@@ -11,7 +8,6 @@ use crate::{
     command::{CallerGone, CancelRequest, request::Attempt},
     context::callers::{self, Away},
     dedup::{self, LeftBehind, RecordedAnswer},
-    ids::id_of,
     limiter, limits, locker, queue,
     table::Slot,
     types::limit::Incremented,
@@ -125,22 +121,32 @@ impl Space {
         Ok(Outcome::Done)
     }
 
-    pub(crate) fn cancel_request(&mut self, command: &CancelRequest) -> Reply {
-        let undone = match self.dedup.cancel(command.request, self.cx.now_ms, self.cx.version) {
+    pub(crate) fn cancel_request(&mut self, CancelRequest { request, within }: &CancelRequest) -> Reply {
+        let is_exact = self.cx.has(Feature::AddedGrants);
+        let (undone, stays) = match self.dedup.left_behind(request) {
             Some(LeftBehind::Wait(waiter)) => {
                 self.end_wait(waiter);
-                true
+                (true, None)
             }
             Some(LeftBehind::Answer(recorded)) => {
-                let allowed = match &command.within {
-                    Some(reach) => self.part_within(recorded, reach),
-                    None => Some(recorded),
+                let allowed = match within {
+                    Some(reach) => self.part_within(recorded.clone(), reach),
+                    None => Some(recorded.clone()),
                 };
                 // An older log also reports a grant that has already ended.
-                allowed.is_some_and(|it| self.take_back(&it) || it.is_grant() && !self.cx.has(Feature::AddedGrants))
+                match allowed.is_some_and(|it| self.take_back(&it) || it.is_grant() && !is_exact) {
+                    true => (true, recorded.without_grant()),
+                    false => (false, Some(recorded).filter(|it| *it != RecordedAnswer::Dequeued(Vec::new()))),
+                }
             }
-            None => false,
+            None => (false, None),
         };
+        // A retry must learn of an effect that stays. Otherwise, its client would repeat it under a new id.
+        match stays.filter(|_| is_exact) {
+            Some(left) if undone => self.dedup.forget(request, Some(&left), self.cx.version),
+            Some(_unchanged) => {}
+            None => self.dedup.cancel(*request, self.cx.now_ms, self.cx.version),
+        }
         Ok(Outcome::Cancelled { undone })
     }
 
@@ -229,15 +235,9 @@ impl Space {
             (RecordedAnswer::Rule(id), _) => Some(limiter::Outcome::Rule(limiter.rule_now(id)?).into()),
             (RecordedAnswer::Override(id), _) => Some(limiter::Outcome::Override(limiter.override_now(id)?).into()),
             (RecordedAnswer::Queue(id), _) => Some(queue::Outcome::Queue(Box::new(queues.queue_now(id)?)).into()),
-            (RecordedAnswer::Channel, Command::Queue(queue::Command::PatchMetadata(command))) => {
-                let channel = queues.channel_now(&command.queue, command.channel, cx);
-                Some(queue::Outcome::Channel(channel).into())
-            }
-            (RecordedAnswer::Channel, Command::Queue(queue::Command::PrepareChannel(command))) => {
-                let queue = id_of(&command.queue);
-                let channel = Id::derive(Kind::Channel, Some(queue), command.key_values.as_bytes());
-                Some(queue::Outcome::Channel(queues.channel_now(&command.queue, channel, cx)).into())
-            }
+            (RecordedAnswer::Channel, Command::Queue(command)) => command
+                .replayed_channel()
+                .map(|it| queue::Outcome::Channel(queues.channel_now(&it.queue, it.channel, cx)).into()),
             (RecordedAnswer::Enqueued(items), Command::Queue(queue::Command::Enqueue(command))) => {
                 Some(queue::Outcome::Enqueued(dedup::enqueued(items, command, cx.value_hash)).into())
             }

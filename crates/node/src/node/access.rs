@@ -184,9 +184,10 @@ impl Node {
             let changed = inner.catalogue.propose(command, request_id, Caller::default()).await?.outcome().await?;
             // A node learns that an entry is committed with the next one. So this one changes nothing, but brings the news.
             let next = machine::Command::RaiseVersion { to: LogVersion::FIRST };
-            inner.catalogue.propose(next.into(), None, Caller::default()).await?.outcome().await?;
-            let unread = |error: ReadError| ProposeError::OutcomeUnknown { reason: error.to_string() };
-            inner.refresh_directory().await.map_err(unread)?;
+            let unconfirmed = |reason: String| ProposeError::OutcomeUnknown { reason };
+            let spread = async { inner.catalogue.propose(next.into(), None, Caller::default()).await?.outcome().await };
+            spread.await.map_err(|error| unconfirmed(error.to_string()))?;
+            inner.refresh_directory().await.map_err(|error| unconfirmed(error.to_string()))?;
             inner.spread_changes().await;
             let identity = if let Outcome::Identity(identity) = changed { Some(*identity) } else { None };
             // If the request was retried, the node that had it first may not have got this far.

@@ -1,5 +1,6 @@
 //! Cancels a request in a space and in its isolated queues.
 
+use futures_util::future::join_all;
 use willow_core::{Command, Machine, Operation as _, Outcome, Refusal, SpaceNumber, command::CancelRequest};
 
 use super::Inner;
@@ -26,15 +27,16 @@ impl Inner {
             let made = list.filter(|record| record.queue_from() == Some(space));
             made.map(|record| record.space).collect::<Vec<_>>()
         };
-        let of_queues = self.catalogue.read(of_queues).await.map_err(|error| {
-            let reason = format!("the request may still be active in a queue that has moved: {error}");
-            ProposeError::OutcomeUnknown { reason }
-        })?;
-        for space in of_queues {
-            undone |= match self.cancel_in(space, &cancel, caller).await {
+        // From here on, no error may say that nothing was done.
+        let incomplete = |error: &dyn std::fmt::Display| ProposeError::OutcomeUnknown {
+            reason: format!("the request may still be active in an isolated queue: {error}"),
+        };
+        let of_queues = self.catalogue.read(of_queues).await.map_err(|error| incomplete(&error))?;
+        for answer in join_all(of_queues.into_iter().map(|space| self.cancel_in(space, &cancel, caller))).await {
+            undone |= match answer {
                 // The queue has not left yet, or was deleted.
                 Err(ProposeError::Refused(Refusal::NoSuchSpace)) => false,
-                answer => answer?,
+                answer => answer.map_err(|error| incomplete(&error))?,
             };
         }
         Ok(Proposed::Done(Outcome::Cancelled { undone }, Receipt::default()))

@@ -309,6 +309,27 @@ impl<T: Wire + Send> Extract for Body<T> {
     }
 }
 
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OnlyRequestId {
+    request_id: Option<String>,
+}
+
+/// The caller of a request that needs no body. If a write has one anyway, it may contain the `request_id`, like that of any other.
+impl Extract for Caller {
+    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
+        params::refuse_unread(context)?;
+        if context.head.method.is_safe() || context.body.len() == Some(0) {
+            return params::caller(context, None);
+        }
+        let bytes = receive(context, None).await?;
+        match bytes.trim_ascii_start().starts_with(b"{") {
+            true => confirmed_caller(context, json::read::<OnlyRequestId>(&bytes)?.request_id),
+            false => params::caller(context, None),
+        }
+    }
+}
+
 impl<T: Wire> Body<T> {
     fn read(context: &RequestContext, bytes: &[u8]) -> Result<Self, Failure> {
         let bytes = checked_json(context, bytes, T::MAX_DEPTH)?;

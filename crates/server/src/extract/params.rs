@@ -71,14 +71,6 @@ impl Extract for IfMatch {
     }
 }
 
-/// The caller of a request without a body. The request id comes from the header `Idempotency-Key`.
-impl Extract for Caller {
-    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
-        refuse_unread(context)?;
-        caller(context, None)
-    }
-}
-
 /// The caller of a request. `in_body` is the request id in its body.
 pub(super) fn caller(context: &RequestContext, in_body: Option<String>) -> Result<Caller, Failure> {
     let caller = context.caller.clone();

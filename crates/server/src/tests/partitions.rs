@@ -231,3 +231,52 @@ async fn a_partition_that_is_available_is_not_given_up() {
     server.delete(&format!("{path}%2F1")).await.problem(ErrorCode::PartitionConflict);
     server.delete(&format!("{path}%2F9?force=true")).await.problem(ErrorCode::SpaceNotFound);
 }
+
+#[tokio::test]
+async fn failure_225_a_cancellation_holds_after_a_move_and_hides_no_effect() {
+    // The space is partitioned before the first attempts, before the cancellations, or after them.
+    for stage in 0..3 {
+        let server = shop().await;
+        let partition = async |now| {
+            if now == stage {
+                server.partition("tenant", 2).await
+            }
+        };
+        let cancel = async |id: &str| server.post("/v1/requests/cancel", &json!({"request_id": id})).await.ok(200);
+        let [one, two] = [1, 2].map(|tenant| json!({"key_values": {"tenant": tenant}}));
+        let calls = |name: &str| {
+            [
+                ("/v1/queues/q/items", one.clone()),
+                ("/v1/queues/q/items/batch", json!({"items": [one, two]})),
+                ("/v1/queues/q/channels", json!({"key_values": {"tenant": 1, "is": name}, "set": {"m": 1}})),
+                ("/v1/limiter/counters/increment", one.clone()),
+            ]
+            .map(|(path, mut body)| {
+                body["request_id"] = format!("{name} {path}").into();
+                (path, body)
+            })
+        };
+        partition(0).await;
+        let mut first = Vec::new();
+        for (path, body) in calls("done") {
+            first.push(server.post(path, &body).await.json());
+        }
+        partition(1).await;
+        for (_, body) in calls("done").iter().chain(&calls("late")) {
+            cancel(body["request_id"].as_str().unwrap()).await;
+        }
+        partition(2).await;
+        for how in ["isolate", "rejoin"] {
+            move_value(&server, how).await;
+            for (path, body) in calls("late").iter().chain(&calls("done")[3..]) {
+                server.post(path, body).await.problem(ErrorCode::WaitCancelled);
+            }
+            for ((path, body), first) in calls("done")[..3].iter().zip(&first) {
+                let ids =
+                    |reply: &Value| [&reply["item"], &reply["results"], &reply["channel"]["id"]].map(Value::clone);
+                assert_eq!(ids(&server.post(path, body).await.json()), ids(first), "{stage} {how} {path}");
+            }
+        }
+        assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["waiting"], 3);
+    }
+}

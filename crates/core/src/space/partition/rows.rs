@@ -62,6 +62,7 @@ impl Space {
             RowKind::Lock(kind) => self.locker.owner_of_row(kind, row),
             RowKind::Limit(kind) => self.limiter.owner_of_row(kind, row, key),
             RowKind::Queue(kind) => self.queues.owner_of_row(kind, row),
+            RowKind::Requests if self.dedup.records.at(row).is_cancellation() => RowOwner::Everyone,
             RowKind::Requests => {
                 let record = self.dedup.records.at(row);
                 let of_grant = || {

@@ -163,9 +163,8 @@ impl Router {
             return Ok(());
         }
         parts.retain(|(hash, _)| !done.contains_key(hash));
-        let send = |(hash, part)| async move {
-            (hash, self.send(owner(map, hash), &call.part(Part::Value(hash)), part).await)
-        };
+        let send =
+            |(hash, part)| async move { (hash, self.send_part(owner(map, hash), call, Part::Value(hash), part).await) };
         let (mut sending, mut failed) = (stream::iter(parts).map(send).buffer_unordered(CONCURRENT_PARTS), None);
         while let Some((hash, executed)) = sending.next().await {
             match executed {

@@ -27,8 +27,8 @@ pub(super) struct Progress {
     by_partition: BTreeMap<(u64, u64), Result<Outcome>>,
     /// Whether the client has sent the request before. `None` until that is known.
     is_retry: Option<bool>,
-    /// Whether a cancellation has found something.
-    is_undone: bool,
+    /// Whether a cancellation has found something. `None` until it has reached a partition.
+    is_undone: Option<bool>,
 }
 
 impl Router {
@@ -44,7 +44,9 @@ impl Router {
                 break error;
             }
         };
-        let is_untouched = progress.by_value.is_empty() && progress.by_partition.values().all(Result::is_err);
+        let is_untouched = progress.is_undone.is_none()
+            && progress.by_value.is_empty()
+            && progress.by_partition.values().all(Result::is_err);
         if is_untouched
             || matches!(
                 error,
@@ -228,7 +230,7 @@ impl Router {
             if is_cut_short {
                 break;
             }
-            let outcome = match self.send(whole(partition), &call.part(Part::Epoch(partition.epoch)), command).await {
+            let outcome = match self.send_part(whole(partition), call, Part::Epoch(partition.epoch), command).await {
                 // The dead letters of this partition cannot return yet, but those of others may.
                 Err(
                     error @ ProposeError::Refused(Refusal::Queue(
@@ -275,19 +277,18 @@ impl Router {
                 self.send(whole(partition), call, CancelRequest { request: *request, ..cancel.clone() }.into())
             }));
         }
-        let (mut undone, mut failed) = (false, None);
+        let mut failed = None;
         for executed in join_all(sending).await {
             match executed {
-                Ok((outcome, _)) => undone |= outcome == Outcome::Cancelled { undone: true },
+                // The items of a dequeue may be in several partitions by now.
+                Ok((outcome, _)) => {
+                    *progress.is_undone.get_or_insert_default() |= outcome == Outcome::Cancelled { undone: true };
+                }
                 Err(error) => failed = Some(error),
             }
         }
-        // The items of a dequeue may be in several partitions by now.
-        progress.is_undone |= undone;
-        match failed {
-            Some(error) => Err(error),
-            None => Ok((Outcome::Cancelled { undone: progress.is_undone }, Receipt::default())),
-        }
+        let undone = progress.is_undone == Some(true);
+        failed.map_or(Ok((Outcome::Cancelled { undone }, Receipt::default())), Err)
     }
 }
 

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use willow_core::{
-    Command, Feature, Outcome, Refusal, RequestId, id_of, limits,
+    Command, Feature, Outcome, ReadOperation as _, Refusal, RequestId, id_of, limits,
     partition::{
         Choice, Choose, FindWork, FoundWork, Locate, Location, MappedPartition, PartitionCommand, PartitionError,
         PartitionMap, PartitionOutcome, Route,
     },
-    queue::{self, Delivery, Dequeue},
+    queue::{self, Delivery, Dequeue, GetChannel},
 };
 use willow_model::{
     Id,
@@ -179,7 +179,17 @@ impl Router {
                 return Ok(answer);
             }
         }
-        self.send(self.at_home(), call, command.clone()).await
+        let (mut outcome, receipt) = self.send(self.at_home(), call, command.clone()).await?;
+        // A replay shows the channel as it is now, and it has left the home.
+        if let (Outcome::Queue(queue::Outcome::Channel(view @ None)), Command::Queue(command)) = (&mut outcome, command)
+            && let Some(read) = command.replayed_channel()
+        {
+            *view = match self.answer(&read.into()).await {
+                Err(ProposeError::Refused(Refusal::Queue(_))) => None,
+                reply => GetChannel::reply(reply?),
+            };
+        }
+        Ok((outcome, receipt))
     }
 
     /// Repeats each attempt in the partitions that have recorded it, and joins their items. With `repeats`, only the answer that has

@@ -367,6 +367,18 @@ impl Router {
         self.propose(space, Some(Route { expects, ..Route::default() }), call, command)
     }
 
+    /// Sends one part of a client's command, under an id of its own.
+    pub(super) async fn send_part(
+        &self,
+        (space, expects): Target,
+        call: &Call,
+        part: Part,
+        command: Command,
+    ) -> Executed {
+        let part_of = call.request.filter(|id| !id.is_unnamed() && self.has(Feature::AddedGrants));
+        self.propose(space, Some(Route { expects, part_of, ..Route::default() }), &call.part(part), command).await
+    }
+
     /// Sends a command of the node itself.
     pub(super) async fn order(&self, space: SpaceNumber, command: impl Into<Command>) -> Result<Outcome> {
         Ok(self.propose(space, None, &Call::default(), command.into()).await?.0)

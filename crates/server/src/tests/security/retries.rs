@@ -205,3 +205,15 @@ async fn a_replayed_increment_names_the_same_shadow_rules() {
         assert_eq!(counted["shadow_denied_by"][0]["rule_name"], "trial");
     }
 }
+
+#[tokio::test]
+async fn failure_226_a_write_without_fields_reads_its_request_id_from_the_body() {
+    let server = &shop(false).await.server;
+    let item = server.post("/v1/queues/q/items", &json!({"key_values": {"tenant": "a"}})).await.ok(201)["item"].take();
+    let path = format!("/v1/queues/q/items/{}", text(&item));
+    server.call(Method::DELETE, &path, &json!({"dry_run": true})).await.problem(ErrorCode::InvalidField);
+    for _ in 0..2 {
+        server.call(Method::DELETE, &path, &json!({"request_id": "1"})).await.ok(200);
+    }
+    server.call(Method::DELETE, &path, &json!({})).await.problem(ErrorCode::ItemNotFound);
+}

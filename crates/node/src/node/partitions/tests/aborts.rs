@@ -1,20 +1,23 @@
 //! Transfers that cannot go on, and moves that an operator takes back.
 
+use openraft::AsyncRuntime as _;
+use openraft_rt_sim::SimRuntime;
+use willow_core::command::CancelRequest;
 use willow_core::limiter::{Increment, Limit};
 use willow_core::partition::{
     AbortReason, Expectation, GetPartition, HomeCommand, PartitionCommand, Partitioning, PauseStage, PlanChange,
     RowPosition, Transfer, ValueHash,
 };
 use willow_core::queue::{Dequeue, GetQueue};
-use willow_core::{Outcome, SpaceNumber};
+use willow_core::{Outcome, RequestId, SpaceNumber};
 use willow_model::bugs::Bug;
 
 use super::shop::*;
-use crate::GroupId;
 use crate::node::partitions::router::Router;
 use crate::testing::commands::{grant, release};
 use crate::testing::queue::{dequeue, queue};
 use crate::testing::{Cluster, catches, sleep_ms};
+use crate::{Caller, GroupId, ProposeError};
 
 /// An abort, and an election before it.
 const RESUMES_MS: u64 = 15_000;
@@ -258,5 +261,20 @@ fn a_damaged_payload_does_not_keep_the_sender_paused() {
         shop.restart(&mut cluster, 3).await;
         shop.settled().await;
         shop.number_of(&deliveries(shop.run(dequeue(0)).await)[0]).await == 10
+    });
+}
+
+#[test]
+fn failure_227_a_cancellation_that_misses_a_partition_does_not_claim_to_have_done_nothing() {
+    SimRuntime::with_seed(1).block_on(async {
+        let (mut cluster, shop, _) = with_isolated_tenant().await;
+        shop.try_run_as("lock", lock(1, 0, 0)).await.unwrap();
+        shop.crash(&mut cluster, 3).await;
+        let cancel = CancelRequest::of(RequestId::new("lock").unwrap()).into();
+        let proposed =
+            async { cluster.node(1).propose_in(shop.space, cancel, None, Caller::default()).await?.outcome().await };
+        let cancelled = proposed.await;
+        assert!(matches!(cancelled, Err(ProposeError::OutcomeUnknown { .. })), "{cancelled:?}");
+        shop.run(lock(1, 0, 0)).await;
     });
 }
