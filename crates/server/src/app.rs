@@ -206,13 +206,13 @@ impl App {
         async move {
             let waiter = match proposing?.await.map_err(|error| self.failure(error, &caller))? {
                 Proposed::Done(outcome, receipt) => {
-                    caller.receipts.add(receipt);
+                    caller.receive(&outcome, receipt);
                     return Ok(outcome);
                 }
                 Proposed::Waiting(waiter) => waiter,
             };
             let (outcome, receipt) = Box::pin(self.wait(waiter, &caller)).await?;
-            caller.receipts.add(receipt);
+            caller.receive(&outcome, receipt);
             Ok(outcome)
         }
     }

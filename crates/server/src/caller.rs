@@ -11,7 +11,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -19,7 +19,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use willow_core::RequestId;
+use willow_core::{Outcome, RequestId};
 use willow_node::Receipt;
 
 use crate::{
@@ -111,6 +111,14 @@ impl Caller {
         Self { request_id: self.request_id.map(|id| id.part(number)), overlap, ..self.clone() }
     }
 
+    /// Notes the outcome of one of its commands.
+    pub(crate) fn receive(&self, outcome: &Outcome, receipt: Receipt) {
+        if outcome.has_changed() {
+            self.receipts.0.written.get_or_init(|| self.request_id.is_some());
+        }
+        self.receipts.add(receipt);
+    }
+
     /// Refuses a call with a large reply if there is no capacity for it.
     pub(crate) fn check_unread_replies(&self) -> Result<(), Failure> {
         if !self.has_unread_replies {
@@ -128,6 +136,8 @@ pub(crate) struct Receipts(Arc<Shared>);
 struct Shared {
     receipts: Mutex<Vec<Receipt>>,
     is_sequenced: AtomicBool,
+    /// Set once a command of the request has changed something: whether the request has an id.
+    written: OnceLock<bool>,
 }
 
 impl Receipts {
@@ -136,6 +146,11 @@ impl Receipts {
         if !receipt.is_received() {
             self.0.receipts.lock().push(receipt);
         }
+    }
+
+    /// `None` until a command of the request has changed something. Then whether the request can be retried safely.
+    pub(crate) fn written(&self) -> Option<bool> {
+        self.0.written.get().copied()
     }
 
     /// Takes all receipts.

@@ -138,7 +138,7 @@ impl Outcome {
     /// Whether anything changed. A batch in which every part was refused and a dequeue without items changed nothing,
     /// so a retry may execute it again.
     #[must_use]
-    pub(crate) fn has_changed(&self) -> bool {
+    pub fn has_changed(&self) -> bool {
         match self {
             Self::Limit(limit::Outcome::Checked(checked)) => checked.is_counted,
             Self::Queue(queue_outcome::Outcome::Enqueued(answers)) => answers.iter().any(Result::is_ok),

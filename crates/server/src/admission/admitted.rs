@@ -156,6 +156,11 @@ impl Future for Admitted {
         {
             response = Failure::from(refusal::unavailable(&fenced)).into_response();
         }
+        if let Some(is_retryable) = receipts.written().filter(|_| !response.status().is_success())
+            && let Some(problem) = response.extensions().get().and_then(|it| refusal::after_write(it, is_retryable))
+        {
+            response = Failure::from(problem).into_response();
+        }
         record.responded(&mut response);
         let response = running.send(response, receipts);
         self.handled = None;

@@ -46,6 +46,17 @@ pub(crate) fn propose_error(error: ProposeError, is_retryable: bool) -> Problem 
     }
 }
 
+/// Corrects an error that says that nothing was done, if an earlier step of the same request has changed something.
+pub(crate) fn after_write(problem: &Problem, is_retryable: bool) -> Option<Problem> {
+    use ErrorCode::{DiskFull, MemoryFull, NoLeader, NotLeader, Overloaded};
+    matches!(problem.code, NoLeader | NotLeader | Overloaded | DiskFull | MemoryFull).then(|| {
+        outcome_unknown(
+            format!("the request has taken effect, at least in part; then: {}", problem.detail),
+            is_retryable,
+        )
+    })
+}
+
 fn outcome_unknown(what: String, is_retryable: bool) -> Problem {
     let problem = Problem::new(ErrorCode::OutcomeUnknown, what);
     Problem { retryable: is_retryable, ..problem.advise("retry with the same `request_id`") }

@@ -217,3 +217,20 @@ async fn failure_226_a_write_without_fields_reads_its_request_id_from_the_body()
     }
     server.call(Method::DELETE, &path, &json!({})).await.problem(ErrorCode::ItemNotFound);
 }
+
+#[tokio::test]
+async fn failure_227_no_error_after_a_write_says_that_nothing_was_done() {
+    let guarded = shop(false).await;
+    let rule = json!({"name": "trial", "key_values": {"tenant": {"any": true}}, "limit": 1, "mode": "shadow"});
+    guarded.server.post("/v1/limiter/rules", &rule).await.ok(201);
+    let token = guarded.add("team", json!({"allow": ["worker"], "where": "tenant = \"a\""})).await;
+    let increment = async |id: &str| {
+        let body = json!({"request_id": id, "key_values": {"tenant": "a"}});
+        guarded.post(&token, "/v1/limiter/counters/increment", body).await
+    };
+    increment("1").await.ok(200);
+    // This read decides whether the caller may see the shadow rule.
+    guarded.server.faults.fail_read(willow_node::ReadError::NoLeader);
+    assert!(increment("2").await.problem(ErrorCode::OutcomeUnknown).retryable);
+    assert_eq!(increment("2").await.ok(200)["counter"]["amount"], 2);
+}
