@@ -309,10 +309,12 @@ impl<T: Wire + Send> Extract for Body<T> {
     }
 }
 
+/// What matters in the body of a write that has no fields. Released servers ignore the body, so programs may send anything else.
 #[derive(serde::Deserialize)]
-#[serde(deny_unknown_fields)]
-struct OnlyRequestId {
+struct UnneededBody {
     request_id: Option<String>,
+    #[serde(default)]
+    dry_run: serde_json::Value,
 }
 
 /// The caller of a request that needs no body. If a write has one anyway, it may contain the `request_id`, like that of any other.
@@ -323,10 +325,16 @@ impl Extract for Caller {
             return params::caller(context, None);
         }
         let bytes = receive(context, None).await?;
-        match bytes.trim_ascii_start().starts_with(b"{") {
-            true => confirmed_caller(context, json::read::<OnlyRequestId>(&bytes)?.request_id),
-            false => params::caller(context, None),
+        let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok();
+        if !is_json || !bytes.trim_ascii_start().starts_with(b"{") {
+            return confirmed_caller(context, None);
         }
+        let UnneededBody { request_id, dry_run } = json::read(&bytes)?;
+        if dry_run == true {
+            let detail = "this request has no dry run; leave out `dry_run` to execute it";
+            return Err(Problem::new(ErrorCode::InvalidField, detail).at("dry_run").into());
+        }
+        confirmed_caller(context, request_id)
     }
 }
 

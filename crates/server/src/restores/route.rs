@@ -58,7 +58,10 @@ pub(crate) struct Upload(RawBody);
 
 impl Extract for Upload {
     async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
-        Ok(Self(std::mem::replace(&mut context.body, RawBody::Whole(Bytes::new()))))
+        let body = std::mem::replace(&mut context.body, RawBody::Whole(Bytes::new()));
+        // This checks the headers. As an earlier argument of the handler, it would consume the body.
+        Caller::extract(context).await?;
+        Ok(Self(body))
     }
 }
 
@@ -82,7 +85,6 @@ impl Upload {
 pub(crate) async fn restore_space(
     app: Allowed<ClusterManage, InCluster>,
     Parameters(RestoreParams { space, name, backup, check_only }): Parameters<RestoreParams>,
-    _: Caller,
     mut upload: Upload,
 ) -> HandlerResult {
     let (name, config) = (name.unwrap_or_else(|| space.clone()), app.config());

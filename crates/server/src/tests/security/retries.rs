@@ -213,7 +213,7 @@ async fn failure_226_a_write_without_fields_reads_its_request_id_from_the_body()
     let path = format!("/v1/queues/q/items/{}", text(&item));
     server.call(Method::DELETE, &path, &json!({"dry_run": true})).await.problem(ErrorCode::InvalidField);
     for _ in 0..2 {
-        server.call(Method::DELETE, &path, &json!({"request_id": "1"})).await.ok(200);
+        server.call(Method::DELETE, &path, &json!({"request_id": "1", "reason": "ignored"})).await.ok(200);
     }
     server.call(Method::DELETE, &path, &json!({})).await.problem(ErrorCode::ItemNotFound);
 }
