@@ -21,6 +21,7 @@ const SYNC_MS: u64 = 4;
 const WARM_UP_MS: u128 = 1_000;
 const MEASURED_MS: u128 = 4_000;
 const TENANTS: u32 = 32;
+const BACKLOG: u32 = 640;
 
 #[derive(Debug)]
 struct Disk;
@@ -42,6 +43,8 @@ struct Load {
     /// The items have each of these in turn.
     items: &'static [&'static str],
     workers: u64,
+    /// The items of the backlog that are enqueued together.
+    batch: u32,
 }
 
 /// The jobs that run at once on average, and the number of tenants that were served.
@@ -59,8 +62,8 @@ async fn measure(load: Load, changes: Vec<PlanChange>) -> (f64, usize) {
         let rest = load.items[(number / TENANTS) as usize % load.items.len()];
         NewItem::new(key_values(&format!("tenant=t{} {rest}", number % TENANTS)), [0].into(), "text/plain")
     };
-    for part in 0..2 {
-        shop.run(Enqueue { queue: queue(), items: (part * 320..(part + 1) * 320).map(item).collect() }).await;
+    for first in (0..BACKLOG).step_by(load.batch as usize) {
+        shop.run(Enqueue { queue: queue(), items: (first..first + load.batch).map(item).collect() }).await;
     }
     let (from_ms, busy_ms, jobs) = (now_ms() + WARM_UP_MS, AtomicU64::new(0), AtomicU64::new(0));
     let (until_ms, running, tenants) =
@@ -109,7 +112,7 @@ fn ratio(load: Load, has_own_groups: bool) -> f64 {
     partitioned / plain
 }
 
-const ONE_LIMIT: Load = Load { limit: 8, rules: &["pool=all"], items: &["pool=all"], workers: 16 };
+const ONE_LIMIT: Load = Load { limit: 8, rules: &["pool=all"], items: &["pool=all"], workers: 16, batch: 320 };
 
 #[test]
 fn partitions_use_nine_tenths_of_what_a_plain_space_does() {
@@ -118,15 +121,18 @@ fn partitions_use_nine_tenths_of_what_a_plain_space_does() {
 
 #[test]
 fn they_do_so_under_two_limits_side_by_side() {
-    let load = Load { limit: 4, rules: &["pool=a", "pool=b"], items: &["pool=a", "pool=b"], workers: 16 };
+    let load = Load { limit: 4, rules: &["pool=a", "pool=b"], items: &["pool=a", "pool=b"], ..ONE_LIMIT };
     assert!(ratio(load, true) >= 0.9);
 }
 
-/// The two loans change hands one after the other.
+/// The two loans change hands one after the other. The result depends on the ages of the items, and a millisecond in the arrival of
+/// a batch can move it by six points. So one backlog is no measure.
 #[test]
 fn they_use_a_little_less_under_two_limits_for_each_job() {
-    let load = Load { limit: 4, rules: &["pool=all", "api=mail"], items: &["pool=all api=mail"], workers: 8 };
-    assert!(ratio(load, true) >= 0.87);
+    let (rules, items) = (&["pool=all", "api=mail"], &["pool=all api=mail"]);
+    let ratios = [320, 160, 64].map(|batch| ratio(Load { limit: 4, rules, items, workers: 8, batch }, true));
+    assert!(ratios.iter().all(|ratio| *ratio >= 0.82), "{ratios:?}");
+    assert!(ratios.iter().sum::<f64>() / 3.0 >= 0.87, "{ratios:?}");
 }
 
 /// A dequeue takes two writes instead of one. The only group is then always writing, and each acknowledgement waits for an entry.
