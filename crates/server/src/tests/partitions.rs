@@ -280,3 +280,15 @@ async fn failure_225_a_cancellation_holds_after_a_move_and_hides_no_effect() {
         assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["waiting"], 3);
     }
 }
+
+#[tokio::test]
+async fn failure_225_a_batch_that_has_begun_is_completed_after_its_cancellation() {
+    let server = shop().await;
+    server.partition("tenant", 2).await;
+    let missing = json!({"key_values": {"tenant": 2}, "after": [{"item": "0190163d-8694-739b-aea5-966c26f8ad91"}]});
+    let batch = json!({"request_id": "1", "items": [{"key_values": {"tenant": 1}}, missing]});
+    let first = server.post("/v1/queues/q/items/batch", &batch).await.ok(200);
+    assert!(first["results"][0]["error"].is_null() && !first["results"][1]["error"].is_null(), "{first}");
+    server.post("/v1/requests/cancel", &json!({"request_id": "1"})).await.ok(200);
+    assert_eq!(server.post("/v1/queues/q/items/batch", &batch).await.ok(200), first);
+}

@@ -14,7 +14,7 @@ use willow_model::Id;
 
 use super::{
     locate::hash_of,
-    router::{Call, Executed, Part, Result, Router, is_paused, is_stale, owner, unexpected},
+    router::{Call, Executed, Part, Result, Router, is_cancelled, is_paused, is_stale, owner, unexpected},
 };
 use crate::{ProposeError, write::receipt::Receipt};
 
@@ -147,7 +147,8 @@ impl Router {
         Ok(hashes)
     }
 
-    /// Sends the parts that are not done yet. All are tried, even if one fails.
+    /// Sends the parts that are not done yet. All are tried, even if one fails. Those that a cancellation has refused are sent again if
+    /// others are done.
     async fn send_parts(
         &self,
         map: &PartitionMap,
@@ -162,19 +163,26 @@ impl Router {
             done.insert(hash, self.send(owner(map, hash), call, whole).await?.0);
             return Ok(());
         }
-        parts.retain(|(hash, _)| !done.contains_key(hash));
-        let send =
-            |(hash, part)| async move { (hash, self.send_part(owner(map, hash), call, Part::Value(hash), part).await) };
-        let (mut sending, mut failed) = (stream::iter(parts).map(send).buffer_unordered(CONCURRENT_PARTS), None);
-        while let Some((hash, executed)) = sending.next().await {
-            match executed {
-                Ok((outcome, _)) => drop(done.insert(hash, outcome)),
-                // A part with an unknown outcome must not be sent again just because another one was refused.
-                Err(error) if failed.as_ref().is_none_or(ProposeError::had_no_effect) => failed = Some(error),
-                Err(_) => {}
+        loop {
+            parts.retain(|(hash, _)| !done.contains_key(hash));
+            let (has_begun, mut cancelled, mut failed) = (!done.is_empty(), None, None);
+            let send = |(hash, part)| async move {
+                (hash, self.send_part(owner(map, hash), (call, Part::Value(hash)), part, has_begun).await)
+            };
+            let mut sending = stream::iter(parts.iter().cloned()).map(send).buffer_unordered(CONCURRENT_PARTS);
+            while let Some((hash, executed)) = sending.next().await {
+                match executed {
+                    Ok((outcome, _)) => drop(done.insert(hash, outcome)),
+                    Err(error) if is_cancelled(&error) && !has_begun => cancelled = Some(error),
+                    // A part with an unknown outcome must not be sent again just because another one was refused.
+                    Err(error) if failed.as_ref().is_none_or(ProposeError::had_no_effect) => failed = Some(error),
+                    Err(_) => {}
+                }
+            }
+            if failed.is_some() || cancelled.is_none() || done.is_empty() {
+                return failed.or(cancelled).map_or(Ok(()), Err);
             }
         }
-        failed.map_or(Ok(()), Err)
     }
 }
 

@@ -230,7 +230,8 @@ impl Router {
             if is_cut_short {
                 break;
             }
-            let outcome = match self.send_part(whole(partition), call, Part::Epoch(partition.epoch), command).await {
+            let part = (call, Part::Epoch(partition.epoch));
+            let outcome = match self.send_part(whole(partition), part, command, !done.is_empty()).await {
                 // The dead letters of this partition cannot return yet, but those of others may.
                 Err(
                     error @ ProposeError::Refused(Refusal::Queue(

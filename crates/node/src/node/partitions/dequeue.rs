@@ -28,7 +28,7 @@ use super::{
     global_limits::BORROW_MS,
     outages::Patience,
     repeats::Repeats,
-    router::{Call, Executed, Part, Result, Router, is_paused, matching, owner, whole},
+    router::{Call, Executed, Part, Result, Router, is_cancelled, is_paused, matching, owner, whole},
 };
 use crate::{ProposeError, write::receipt::Receipt};
 
@@ -81,6 +81,17 @@ struct Search<'a> {
 impl Router {
     pub(super) async fn dequeue(&self, map: &PartitionMap, call: &Call, dequeue: &Dequeue) -> Executed {
         let repeats = Repeats { router: self, map, call, dequeue, began_ms: self.now_ms() };
+        match self.search(repeats).await {
+            // The cancellation may have left items in flight, in another partition than the one that has refused.
+            Err(error) if is_cancelled(&error) && call.check_may_retry().is_ok() => {
+                Box::pin(repeats.repeat()).await?.and_then(unless_empty).ok_or(error)
+            }
+            executed => executed,
+        }
+    }
+
+    async fn search(&self, repeats: Repeats<'_>) -> Executed {
+        let Repeats { map, call, dequeue, .. } = repeats;
         // An attempt for a single value is not recorded in the anchor.
         if self.may_have_had_other_grants(call)
             && let Some(taken) = Box::pin(repeats.repeat()).await?

@@ -19,7 +19,7 @@ use willow_model::{
 
 use super::{
     outages::PROBE_MS,
-    router::{Call, Executed, Part, Result, Router, all, is_paused, matching, owner, unexpected, whole},
+    router::{Call, Executed, Part, Result, Router, all, is_cancelled, is_paused, matching, owner, unexpected, whole},
 };
 use crate::{ProposeError, write::receipt::Receipt};
 
@@ -39,6 +39,7 @@ fn deliveries(outcome: &mut Outcome) -> Option<&mut Vec<Delivery>> {
 }
 
 /// The other attempts of one dequeue.
+#[derive(Clone, Copy)]
 pub(super) struct Repeats<'a> {
     pub(super) router: &'a Router,
     pub(super) map: &'a PartitionMap,
@@ -201,15 +202,22 @@ impl Router {
         (call, dequeue): (&Call, &Dequeue),
         attempts: &[(RequestId, Command)],
     ) -> Result<Option<Taken>> {
-        let mut joined: Option<Taken> = None;
+        let (mut joined, mut cancelled) = (None::<Taken>, None);
         for (partition, found) in found {
             let route = Route { expects: whole(partition).1, repeats, ..Route::default() };
             for (id, command) in attempts {
                 if !found.answered.contains(id) {
                     continue;
                 }
+                let attempt = call.with_request(Some(*id));
                 let (mut outcome, receipt) =
-                    self.propose(partition.space, Some(route), &call.with_request(Some(*id)), command.clone()).await?;
+                    match self.propose(partition.space, Some(route), &attempt, command.clone()).await {
+                        Err(error) if is_cancelled(&error) => {
+                            cancelled = Some(error);
+                            continue;
+                        }
+                        executed => executed?,
+                    };
                 if outcome == Outcome::Partition(PartitionOutcome::NotRecorded) {
                     receipt.received();
                     continue;
@@ -228,7 +236,7 @@ impl Router {
                 }
             }
         }
-        Ok(joined)
+        cancelled.filter(|_| joined.is_none()).map_or(Ok(joined), Err)
     }
 
     async fn find_answers(

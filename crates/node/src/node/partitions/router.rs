@@ -200,6 +200,10 @@ pub(super) const fn is_stale(error: &ProposeError) -> bool {
     matches!(error, ProposeError::Refused(Refusal::Partition(PartitionError::StaleMap)))
 }
 
+pub(super) const fn is_cancelled(error: &ProposeError) -> bool {
+    matches!(error, ProposeError::Refused(Refusal::WaitCancelled))
+}
+
 pub(super) fn unexpected() -> ProposeError {
     ProposeError::OutcomeUnknown { reason: "a partition sent an unexpected answer".to_owned() }
 }
@@ -367,15 +371,16 @@ impl Router {
         self.propose(space, Some(Route { expects, ..Route::default() }), call, command)
     }
 
-    /// Sends one part of a client's command, under an id of its own.
+    /// Sends one part of a client's command, under an id of its own. A cancellation refuses it, unless the command `has_begun`: that
+    /// of other parts cannot be undone, so the command counts as earlier than the cancellation.
     pub(super) async fn send_part(
         &self,
         (space, expects): Target,
-        call: &Call,
-        part: Part,
+        (call, part): (&Call, Part),
         command: Command,
+        has_begun: bool,
     ) -> Executed {
-        let part_of = call.request.filter(|id| !id.is_unnamed() && self.has(Feature::AddedGrants));
+        let part_of = call.request.filter(|id| !has_begun && !id.is_unnamed() && self.has(Feature::AddedGrants));
         self.propose(space, Some(Route { expects, part_of, ..Route::default() }), &call.part(part), command).await
     }
 
