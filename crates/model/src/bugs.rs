@@ -338,6 +338,8 @@ pub enum Bug {
     RestartedNodeTrustsForever,
     /// A node that is cut off keeps its waiting callers until they have lost their positions.
     CutOffNodeKeepsWaits,
+    /// A node that resumes after a pause takes a broken connection for a partition.
+    WokenNodeGivesUpAtOnce,
 }
 
 impl Bug {

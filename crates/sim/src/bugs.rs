@@ -181,6 +181,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::CutOffNodeTrustsRights
         | Bug::OnlyLeaderFences
         | Bug::RestartedNodeTrustsForever
+        | Bug::WokenNodeGivesUpAtOnce
         | Bug::CutOffNodeKeepsWaits
         | Bug::ContactConfirmsRights
         | Bug::AbsentWorkerLosesTurn

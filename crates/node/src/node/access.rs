@@ -333,6 +333,8 @@ impl Inner {
     pub(super) fn note_awake(&self) {
         if self.was_paused() {
             self.catalogue.begin_contact();
+            let until_ms = self.catalogue.clock.monotonic_ms().saturating_add(CATCH_UP_MS);
+            self.confirmations.reconnects_until_ms.store(until_ms, Ordering::SeqCst);
         }
         self.awake_ms.store(self.catalogue.clock.monotonic_ms(), Ordering::SeqCst);
         if self.has_new_directory() {

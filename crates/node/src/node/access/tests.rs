@@ -270,3 +270,20 @@ fn failure_222_a_node_that_is_cut_off_sends_its_waiters_away_while_they_have_the
         ended.is_some_and(|ended| ended.is_err())
     });
 }
+
+#[test]
+fn failure_229_a_node_that_was_paused_does_not_take_a_broken_connection_for_a_partition() {
+    catches(&[Bug::WokenNodeGivesUpAtOnce], || async {
+        let cluster = led_by_first_node(3).await;
+        let node = cluster.node(3);
+        set_links(|from, to, _| [(from != 3 && to != 3).then_some(0); 2]);
+        sleep_ms(3_000).await;
+        cluster.node(1).change_access(create("root"), None, None).await.unwrap();
+        node.inner.awake_ms.fetch_sub(PAUSE_MS, Ordering::SeqCst);
+        let reconnect = async {
+            sleep_ms(100).await;
+            set_links(|_, _, _| [Some(0); 2]);
+        };
+        tokio::join!(async { !serves(node, true).await || node.directory().is_on }, reconnect).0
+    });
+}

@@ -55,6 +55,8 @@ pub(in crate::node) struct Confirmations {
     pub(super) last_ms: AtomicU64,
     /// The most changes that another node has reported since the leader last confirmed it. That node may be out of reach by now.
     pub(super) heard: AtomicU64,
+    /// Until when its links may still be those from before a pause, by the monotonic clock.
+    pub(super) reconnects_until_ms: AtomicU64,
     rounds_begun: AtomicU64,
     /// The number and the result of the last complete round. Locked during a round.
     last_round: tokio::sync::Mutex<(u64, Verdict)>,
@@ -140,10 +142,12 @@ impl Inner {
         let (clock, contact) = (&self.catalogue.clock, self.catalogue.contacts());
         let late_ms = clock.monotonic_ms().saturating_add(CATCH_UP_MS);
         loop {
+            let was_reconnecting = self.is_reconnecting();
             let verdict = self.shared_round().await;
             let (is_late, is_alone) = (clock.monotonic_ms() >= late_ms, !self.catalogue.has_contact());
             // The leader gets its chance first, above all if a majority is there to elect one.
             let goes_on = if verdict == Verdict::Pending { is_alone && is_late } else { is_alone || is_late };
+            let goes_on = goes_on && !was_reconnecting && !self.is_reconnecting();
             let trusts_anyway = bugs::is_on(Bug::StoredRightsAfterTimeout) || bugs::is_on(Bug::CutOffNodeTrustsRights);
             match verdict {
                 _ if is_late && trusts_anyway => return Ok(()),
@@ -161,6 +165,13 @@ impl Inner {
         }
         self.note_confirmation();
         Ok(())
+    }
+
+    /// After a pause, a connection may have broken unnoticed. So a node that does not answer is not yet unreachable.
+    fn is_reconnecting(&self) -> bool {
+        let until_ms = self.confirmations.reconnects_until_ms.load(Ordering::SeqCst);
+        (self.was_paused() || self.catalogue.clock.monotonic_ms() < until_ms)
+            && !bugs::is_on(Bug::WokenNodeGivesUpAtOnce)
     }
 
     /// The result of a round that has begun after this call.
@@ -196,7 +207,7 @@ impl Inner {
             };
             // A node that has been silent is worth the wait only if it may be the one that sends data again.
             let are_silent = asked.iter().all(|node| self.peers.links.silent_ms(*node).is_some());
-            if are_silent && (so_far != Verdict::Unknown || !self.data.has_contact()) {
+            if are_silent && !self.is_reconnecting() && (so_far != Verdict::Unknown || !self.data.has_contact()) {
                 return so_far;
             }
             let Some((node, answer)) = answers.next().await else { return so_far };
