@@ -269,7 +269,7 @@ impl Part for SpaceList {
     ) -> Result<Self, Failure> {
         let has_some = |grants: &[Grant]| grants.iter().any(|grant| grant.permissions.contains(Permission::SpacesRead));
         match principal {
-            Principal::Identity(identity) if has_some(&identity.grants) => {}
+            Principal::Identity(identity, _) if has_some(&identity.grants) => {}
             // Without a grant for some space, it would have to be one for all of them.
             _ => drop(principal.check(Some(Permission::SpacesRead), None)?),
         }

@@ -202,6 +202,7 @@ impl App {
         caller: Caller,
     ) -> impl Future<Output = Result<Outcome, Failure>> {
         // Commands and outcomes are large. This way, the future does not store them.
+        let is_definition = command.is_definition();
         let proposing = self.start_proposal(space, command, &caller);
         async move {
             let waiter = match proposing?.await.map_err(|error| self.failure(error, &caller))? {
@@ -211,6 +212,10 @@ impl App {
                 }
                 Proposed::Waiting(waiter) => waiter,
             };
+            // The change of a rule continues without its caller.
+            if is_definition {
+                caller.note_write();
+            }
             let (outcome, receipt) = Box::pin(self.wait(waiter, &caller)).await?;
             caller.receive(&outcome, receipt);
             Ok(outcome)
@@ -228,7 +233,7 @@ impl App {
         let mut command = disk::admit(&self.backend, space, command)?;
         // The log refuses the command if the identity has lost rights that this node still believes in.
         match &caller.principal {
-            Principal::Identity(one) => command = command.sent_by(one, caller.hidden.clone(), caller.as_sent),
+            Principal::Identity(one, _) => command = command.sent_by(one, caller.hidden.clone(), caller.as_sent),
             Principal::Anonymous | Principal::Unrestricted => caller.hidden.hide_in(&mut command),
         }
         let (overlap, request_id, from) = (caller.overlap, caller.request_id, caller.from);
@@ -393,8 +398,8 @@ impl App {
     /// refuses rights that are lost.
     pub(crate) async fn check_reader(&self, principal: &Principal, consistency: Consistency) -> Result<(), Failure> {
         match (principal, consistency) {
-            (Principal::Identity(_), Consistency::Stale) => self.check_contact(),
-            (Principal::Identity(_), Consistency::Linearizable) if !self.backend.has_new_directory() => {
+            (Principal::Identity(..), Consistency::Stale) => self.check_contact(),
+            (Principal::Identity(..), Consistency::Linearizable) if !self.backend.has_new_directory() => {
                 Box::pin(self.catch_up_on_rights(Source::Leader)).await?;
                 self.confirm_rights(principal, None)?;
                 let is_outdated = principal.is_outdated(&self.backend.directory());

@@ -1,6 +1,7 @@
 //! The building blocks of authentication: principals, client certificates, signed tokens and the keys of their issuers,
 //! quotas, and the key of page tokens. `access` applies them to requests.
 
+pub(crate) mod attributes;
 mod certificate;
 pub(crate) mod email;
 pub(crate) mod fetch;

@@ -35,6 +35,8 @@ pub(crate) struct Caller {
     pub(crate) request_id: Option<RequestId>,
     /// After this time, a call that waits wants to hear that it still does, and then retries the request.
     pub(crate) preferred_wait: Option<Duration>,
+    /// Whether its command may be repeated without a request id.
+    pub(crate) is_idempotent: bool,
     pub(crate) receipts: Receipts,
     /// Its connection.
     pub(crate) from: willow_node::Caller,
@@ -102,7 +104,7 @@ impl Turn {
 impl Caller {
     /// The same client, for a command that the server adds to its request.
     pub(crate) fn on_the_side(&self) -> Self {
-        Self { request_id: None, preferred_wait: None, overlap: Overlap::Alone, ..self.clone() }
+        Self { request_id: None, preferred_wait: None, is_idempotent: true, overlap: Overlap::Alone, ..self.clone() }
     }
 
     /// The caller of one part of a request that is processed in several parts.
@@ -114,9 +116,14 @@ impl Caller {
     /// Notes the outcome of one of its commands.
     pub(crate) fn receive(&self, outcome: &Outcome, receipt: Receipt) {
         if outcome.has_changed() {
-            self.receipts.0.written.get_or_init(|| self.request_id.is_some());
+            self.note_write();
         }
         self.receipts.add(receipt);
+    }
+
+    /// From now on, the request may have an effect that stays, however it ends.
+    pub(crate) fn note_write(&self) {
+        self.receipts.0.written.get_or_init(|| self.request_id.is_some() || self.is_idempotent);
     }
 
     /// Refuses a call with a large reply if there is no capacity for it.
@@ -136,7 +143,7 @@ pub(crate) struct Receipts(Arc<Shared>);
 struct Shared {
     receipts: Mutex<Vec<Receipt>>,
     is_sequenced: AtomicBool,
-    /// Set once a command of the request has changed something: whether the request has an id.
+    /// Set once a command of the request may have changed something: whether the request can be retried safely.
     written: OnceLock<bool>,
 }
 
@@ -148,7 +155,7 @@ impl Receipts {
         }
     }
 
-    /// `None` until a command of the request has changed something. Then whether the request can be retried safely.
+    /// `None` while the request has changed nothing. Then whether it can be retried safely.
     pub(crate) fn written(&self) -> Option<bool> {
         self.0.written.get().copied()
     }

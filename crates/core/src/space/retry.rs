@@ -124,6 +124,10 @@ impl Space {
     pub(crate) fn cancel_request(&mut self, CancelRequest { request, within }: &CancelRequest) -> Reply {
         let is_exact = self.cx.has(Feature::AddedGrants);
         let (undone, stays) = match self.dedup.left_behind(request) {
+            // Nothing stops such a change.
+            Some(LeftBehind::Wait(waiter)) if is_exact && self.limiter.awaits_change(waiter) => {
+                return Ok(Outcome::Cancelled { undone: false });
+            }
             Some(LeftBehind::Wait(waiter)) => {
                 self.end_wait(waiter);
                 (true, None)

@@ -11,6 +11,7 @@ use crate::{
     app::App,
     auth::{
         ClientCertificate, Principal,
+        attributes::Attributes,
         signed::{self, Unverified},
     },
     convert::refusal,
@@ -47,7 +48,7 @@ pub(crate) fn identify(
     // A node that has lost data may not know a valid token, or even that access control is on.
     match look_up(app, headers, certificate) {
         Ok(principal)
-            if matches!(principal, Principal::Identity(_))
+            if matches!(principal, Principal::Identity(_, _))
                 || !app.config().is_reachable()
                 || outage != Unavailable::Repairing =>
         {
@@ -72,10 +73,8 @@ fn look_up(app: &App, headers: &HeaderMap, certificate: Option<&ClientCertificat
     let mut authorizations = headers.get_all(header::AUTHORIZATION).iter();
     let Some(authorization) = authorizations.next() else {
         let certificate = certificate.filter(|shown| !shown.has_ended());
-        let by_certificate = certificate.and_then(|shown| directory.by_certificate(&shown.names));
-        return by_certificate
-            .cloned()
-            .map(Principal::Identity)
+        return certificate
+            .and_then(|shown| Principal::with(Attributes::Certificate(Arc::clone(&shown.names)), &directory))
             .ok_or_else(|| needs_token("this server requires authentication").into());
     };
     if authorizations.next().is_some() {
@@ -89,11 +88,10 @@ fn look_up(app: &App, headers: &HeaderMap, certificate: Option<&ClientCertificat
     if signed::is_signed(token) {
         let identity = app.signed_tokens.identify(&directory, token, app.backend.wall_clock_ms());
         return identity
-            .map(Principal::Identity)
             .map_err(|Unverified { reason, keys_url }| Unidentified { failure: not_authenticated(&reason), keys_url });
     }
     match directory.by_token(token, app.backend.now_ms()) {
-        Some(identity) => Ok(Principal::Identity(Arc::clone(identity))),
+        Some(identity) => Ok(Principal::Identity(Arc::clone(identity), None)),
         None if token.starts_with(login::TOKEN_START) => {
             Err(not_authenticated("your login has ended; log in again, with `willow login` or in the console").into())
         }

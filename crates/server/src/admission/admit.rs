@@ -156,7 +156,7 @@ impl Admit {
                 return Admitted::refused(failure, running);
             }
         };
-        if let Principal::Identity(identity) = &principal {
+        if let Principal::Identity(identity, _) = &principal {
             running.tenant = Tenant::Identity(identity.right.identity);
         }
         if is_counted && let Err(failure) = running.reserve_slot() {
@@ -168,7 +168,7 @@ impl Admit {
         {
             return Admitted::refused(failure, running);
         }
-        if let Principal::Identity(identity) = &caller.principal
+        if let Principal::Identity(identity, _) = &caller.principal
             && endpoint.is_none_or(|endpoint| endpoint.effect.counts_under_quota())
         {
             let is_watch = endpoint.is_some_and(|endpoint| endpoint.effect == Effect::Watches);

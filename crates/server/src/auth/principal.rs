@@ -8,6 +8,7 @@ use willow_core::{
     access::{Directory, Identity, Permission, Right, Scope},
 };
 
+use super::attributes::Attributes;
 use crate::reply::Failure;
 
 /// The sender of a request.
@@ -18,23 +19,28 @@ pub(crate) enum Principal {
     Anonymous,
     /// Any client, because access control is off. It may do everything.
     Unrestricted,
-    /// An identity.
-    Identity(Arc<Identity>),
+    /// An identity, and what has matched it, unless that is a token of its own.
+    Identity(Arc<Identity>, Option<Attributes>),
 }
 
 impl Principal {
+    /// The caller with these attributes, if they match an identity.
+    pub(crate) fn with(attributes: Attributes, directory: &Directory) -> Option<Self> {
+        Some(Self::Identity(Arc::clone(attributes.identity(directory)?), Some(attributes)))
+    }
+
     /// What the caller may do with a permission. `space` is `None` for the cluster.
     pub(crate) fn scope(&self, permission: Permission, space: Option<&str>) -> Scope {
         match self {
             Self::Anonymous => Scope::of(&Arc::default(), permission, space),
             Self::Unrestricted => Scope::All,
-            Self::Identity(identity) => Scope::of(&identity.grants, permission, space),
+            Self::Identity(identity, _) => Scope::of(&identity.grants, permission, space),
         }
     }
 
     /// Its rights, if access control is on.
     pub(crate) fn right(&self) -> Option<Right> {
-        if let Self::Identity(identity) = self { Some(identity.right) } else { None }
+        if let Self::Identity(identity, _) = self { Some(identity.right) } else { None }
     }
 
     /// Whether it has lost rights since it was identified. A caller without credentials loses them when access control is enabled.
@@ -42,36 +48,40 @@ impl Principal {
         match self {
             Self::Anonymous => false,
             Self::Unrestricted => directory.is_on,
-            Self::Identity(known) => directory.current(known).is_none_or(|identity| identity.right != known.right),
+            Self::Identity(known, attributes) => directory.current(known).is_none_or(|now| {
+                let is_taken_over =
+                    |it: &Attributes| it.identity(directory).is_none_or(|matched| matched.right != known.right);
+                now.right != known.right || !Arc::ptr_eq(now, known) && attributes.as_ref().is_some_and(is_taken_over)
+            }),
         }
     }
 
     /// Whether it has lost rights or got other grants since it was identified.
     pub(crate) fn is_outdated(&self, directory: &Directory) -> bool {
-        let Self::Identity(known) = self else { return self.has_lost_rights(directory) };
-        directory
-            .current(known)
-            .is_none_or(|it| it.right != known.right || it.grants_changed_ms != known.grants_changed_ms)
+        let has_other_grants = |known: &Identity| {
+            directory.current(known).is_none_or(|it| it.grants_changed_ms != known.grants_changed_ms)
+        };
+        self.has_lost_rights(directory) || matches!(self, Self::Identity(known, _) if has_other_grants(known))
     }
 
     /// Differs after every change of what it may do.
     pub(crate) fn grants_version(&self) -> Option<(Right, u64)> {
-        if let Self::Identity(identity) = self { Some((identity.right, identity.grants_changed_ms)) } else { None }
+        if let Self::Identity(identity, _) = self { Some((identity.right, identity.grants_changed_ms)) } else { None }
     }
 
     /// Its quotas. Only identities can have some.
     pub(crate) fn quotas(&self) -> willow_core::access::Quotas {
-        if let Self::Identity(identity) = self { identity.quotas } else { willow_core::access::Quotas::default() }
+        if let Self::Identity(identity, _) = self { identity.quotas } else { willow_core::access::Quotas::default() }
     }
 
     /// The name of the identity, for logs. Empty if access control is off.
     pub(crate) fn name(&self) -> &str {
-        if let Self::Identity(identity) = self { &identity.name } else { "" }
+        if let Self::Identity(identity, _) = self { &identity.name } else { "" }
     }
 
     /// Keeps a name that the identity has chosen apart from the same name of others.
     pub(crate) fn own(&self, name: &str) -> Option<String> {
-        if let Self::Identity(identity) = self { Some(identity.right.identity.own_name(name)) } else { None }
+        if let Self::Identity(identity, _) = self { Some(identity.right.identity.own_name(name)) } else { None }
     }
 
     /// Refuses a command that sets reserved keys, unless the caller may do that in this space.
@@ -92,7 +102,7 @@ impl Principal {
     /// Refuses a caller who may do nothing in a space. So a call that needs no permission does not show whether it exists.
     pub(crate) fn check_space(&self, space: &str) -> Result<(), Failure> {
         match self {
-            Self::Identity(identity) if !identity.grants.iter().any(|grant| grant.is_in(space)) => {
+            Self::Identity(identity, _) if !identity.grants.iter().any(|grant| grant.is_in(space)) => {
                 let detail = format!("you have no permissions in the space {space}; ask an administrator for a grant");
                 Err(Problem::new(ErrorCode::Forbidden, detail).into())
             }

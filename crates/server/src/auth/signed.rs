@@ -12,9 +12,11 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Hea
 use parking_lot::Mutex;
 use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::Value;
-use willow_core::access::{Directory, Identity, Issuer, Keys, TokenHash};
+use willow_core::access::{Directory, Issuer, Keys, TokenHash};
 
 use super::{
+    Principal,
+    attributes::Attributes,
     email::{EMAIL, Verification},
     issuer_keys::{PublishedKeys, key_set},
 };
@@ -48,7 +50,7 @@ struct Checked {
     ends_ms: u64,
     /// The directory that the identity comes from, and the state of the published keys.
     found_in: (u64, u64),
-    identity: Arc<Identity>,
+    principal: Principal,
 }
 
 /// Why a token proves nothing.
@@ -72,28 +74,23 @@ pub(crate) fn is_signed(token: &str) -> bool {
 
 impl SignedTokens {
     /// The identity that a signed token proves.
-    pub(crate) fn identify(
-        &self,
-        directory: &Directory,
-        token: &str,
-        now_ms: u64,
-    ) -> Result<Arc<Identity>, Unverified> {
+    pub(crate) fn identify(&self, directory: &Directory, token: &str, now_ms: u64) -> Result<Principal, Unverified> {
         let hash = TokenHash::of(token);
         let found_in = (directory.state, self.published.state());
         let known = self.checked.lock().get(&hash).cloned();
         if let Some(known) = known.filter(|known| known.found_in == found_in && now_ms < known.ends_ms) {
-            return Ok(known.identity);
+            return Ok(known.principal);
         }
-        let (ends_ms, identity) = self.check(directory, token, now_ms)?;
+        let (ends_ms, principal) = self.check(directory, token, now_ms)?;
         let mut checked = self.checked.lock();
         if checked.len() >= REMEMBERED {
             checked.clear();
         }
-        checked.insert(hash, Checked { ends_ms, found_in, identity: Arc::clone(&identity) });
-        Ok(identity)
+        checked.insert(hash, Checked { ends_ms, found_in, principal: principal.clone() });
+        Ok(principal)
     }
 
-    fn check(&self, directory: &Directory, token: &str, now_ms: u64) -> Result<(u64, Arc<Identity>), Unverified> {
+    fn check(&self, directory: &Directory, token: &str, now_ms: u64) -> Result<(u64, Principal), Unverified> {
         let (header, claims) = read(token)?;
         let url = claims["iss"].as_str().ok_or_else(|| "the token has no issuer (`iss`)".to_owned())?;
         let mut refused = match directory.issuers.iter().any(|issuer| *issuer.url == *url) {
@@ -205,22 +202,16 @@ fn read(token: &str) -> Result<(Header, Value), String> {
 }
 
 /// What a token with these claims proves if this issuer has signed it: an identity, until some time.
-fn proved_by(
-    claims: &Value,
-    directory: &Directory,
-    issuer: &Issuer,
-    now_ms: u64,
-) -> Result<(u64, Arc<Identity>), String> {
+fn proved_by(claims: &Value, directory: &Directory, issuer: &Issuer, now_ms: u64) -> Result<(u64, Principal), String> {
     let ends_ms = valid_until(claims, issuer, now_ms)?;
     let sub = claims["sub"].as_str().unwrap_or_default();
-    let is_verified = Verification::of(claims) == Verification::Verified;
-    let claim = |name: &str| text(&claims[name]).filter(|_| name != EMAIL || is_verified);
-    let identity = directory.by_claims(&issuer.name, claim).cloned().ok_or_else(|| {
-        let is_ignored = !is_verified && !claims[EMAIL].is_null();
+    let attributes = Attributes::Claims(Arc::new((issuer.name.clone(), claims.clone())));
+    let principal = Principal::with(attributes, directory).ok_or_else(|| {
+        let is_ignored = Verification::of(claims) != Verification::Verified && !claims[EMAIL].is_null();
         let note = if is_ignored { "; its `email` is ignored, because `email_verified` is not true" } else { "" };
         format!("the token of {} is valid, but no identity has its claims (`sub` is {sub:.200}){note}", issuer.name)
     })?;
-    Ok((ends_ms, identity))
+    Ok((ends_ms, principal))
 }
 
 /// When a token with these claims ends, in ms since the Unix epoch, if it is for this cluster and valid now.
@@ -279,15 +270,6 @@ fn is_signed_with(token: &str, key: &DecodingKey, algorithm: Algorithm) -> bool 
     }
 }
 
-/// The value of a claim as text. Lists and objects have none.
-pub(crate) fn text(claim: &Value) -> Option<String> {
-    match claim {
-        Value::String(text) => Some(text.clone()),
-        Value::Number(_) | Value::Bool(_) => Some(claim.to_string()),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 pub(crate) mod testing {
     //! An issuer's keys, each made from a number.
@@ -317,7 +299,7 @@ pub(crate) mod testing {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use willow_core::access::{Change, IdentityNumber, Proof, Quotas, Right};
+    use willow_core::access::{Change, Identity, IdentityNumber, Proof, Quotas, Right};
 
     use super::{
         testing::{public_key, signed},
@@ -363,7 +345,7 @@ mod tests {
         let (tokens, directory) = (SignedTokens::default(), directory());
         let token = signed(1, &json!({"alg": "EdDSA", "kid": "1"}), &good());
         assert!(is_signed(&token));
-        let name = |now_ms| tokens.identify(&directory, &token, now_ms).map(|identity| identity.name.to_string());
+        let name = |now_ms| tokens.identify(&directory, &token, now_ms).map(|principal| principal.name().to_owned());
         assert_eq!(name(NOW_MS), Ok("shop".to_owned()));
         assert_eq!(tokens.checked.lock().len(), 1);
         let ended = "the token has expired; get a new one".to_owned();

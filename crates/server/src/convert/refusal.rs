@@ -46,12 +46,12 @@ pub(crate) fn propose_error(error: ProposeError, is_retryable: bool) -> Problem 
     }
 }
 
-/// Corrects an error that says that nothing was done, if an earlier step of the same request has changed something.
+/// Corrects an error that says that nothing was done, if an earlier step of the same request may have changed something.
 pub(crate) fn after_write(problem: &Problem, is_retryable: bool) -> Option<Problem> {
-    use ErrorCode::{DiskFull, MemoryFull, NoLeader, NotLeader, Overloaded};
-    matches!(problem.code, NoLeader | NotLeader | Overloaded | DiskFull | MemoryFull).then(|| {
+    use ErrorCode::{DiskFull, MemoryFull, NoLeader, NotLeader, Overloaded, RightsChanged};
+    matches!(problem.code, NoLeader | NotLeader | Overloaded | DiskFull | MemoryFull | RightsChanged).then(|| {
         outcome_unknown(
-            format!("the request has taken effect, at least in part; then: {}", problem.detail),
+            format!("the request may have taken effect before it failed ({})", problem.detail),
             is_retryable,
         )
     })

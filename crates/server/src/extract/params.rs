@@ -135,7 +135,7 @@ fn request_id(
     let client = client(headers)?;
     let id = RequestId::of(client, text).ok_or_else(|| bad_request_id(field))?;
     // An identity has its own ids, so no other identity can get a response that belongs to it.
-    let id = if let Principal::Identity(one) = principal { id.of_identity(one.right.identity) } else { id };
+    let id = if let Principal::Identity(one, _) = principal { id.of_identity(one.right.identity) } else { id };
     if client.is_none() && text.len() < NAMELESS_ID_BYTES {
         let detail = format!(
             "the request id has fewer than {NAMELESS_ID_BYTES} bytes, so another client could use the same: use a UUID, or \

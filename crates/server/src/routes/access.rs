@@ -159,7 +159,7 @@ pub(crate) async fn can(app: Allowed<Nothing, InCluster>, body: Body<CanRequest>
     let principal = match identity {
         Some(name) if name != app.principal.name() => {
             app.principal.check(Some(Permission::AccessManage), None)?;
-            Principal::Identity(find(&app, &name)?)
+            Principal::Identity(find(&app, &name)?, None)
         }
         _ => app.principal.clone(),
     };
@@ -174,18 +174,18 @@ pub(crate) async fn can(app: Allowed<Nothing, InCluster>, body: Body<CanRequest>
         None => !scope.is_nothing(),
     };
     let grants: Vec<&Grant> = match &principal {
-        Principal::Identity(identity) => {
+        Principal::Identity(identity, _) => {
             identity.grants.iter().filter(|grant| grant.is_about(permission, space)).collect()
         }
         Principal::Unrestricted | Principal::Anonymous => Vec::new(),
     };
     let reason = match (&principal, allowed, &scope) {
-        (Principal::Identity(_), true, Scope::Limited(_)) if key_values.is_none() && !scope.condition().is_all() => {
+        (Principal::Identity(..), true, Scope::Limited(_)) if key_values.is_none() && !scope.condition().is_all() => {
             format!("allowed where {}", scope.condition())
         }
-        (Principal::Identity(_), true, _) => format!("a grant allows it: {}", texts(grants.iter().copied())),
-        (Principal::Identity(_), false, _) if grants.is_empty() => format!("no grant has {}", permission.as_str()),
-        (Principal::Identity(_), false, _) => {
+        (Principal::Identity(..), true, _) => format!("a grant allows it: {}", texts(grants.iter().copied())),
+        (Principal::Identity(..), false, _) if grants.is_empty() => format!("no grant has {}", permission.as_str()),
+        (Principal::Identity(..), false, _) => {
             format!("the grants with this permission are about other resources: {}", texts(grants.iter().copied()))
         }
         _ => "access control is off, so every request is allowed".to_owned(),
@@ -201,7 +201,7 @@ fn find(app: &InCluster, name: &str) -> Result<std::sync::Arc<access::Identity>,
 
 /// An identity cannot grant or revoke more than it has.
 fn check_grants(principal: &Principal, grants: &[Grant]) -> Result<(), Failure> {
-    let Principal::Identity(own) = principal else { return Ok(()) };
+    let Principal::Identity(own, _) = principal else { return Ok(()) };
     match grants.iter().find_map(|grant| Grant::exceeds(grant, &own.grants)) {
         None => Ok(()),
         Some(permission) => {
@@ -213,7 +213,7 @@ fn check_grants(principal: &Principal, grants: &[Grant]) -> Result<(), Failure> 
 
 /// Otherwise, a client could get around a quota with a second identity.
 fn check_quotas(principal: &Principal, given: Quotas) -> Result<(), Failure> {
-    let Principal::Identity(own) = principal else { return Ok(()) };
+    let Principal::Identity(own, _) = principal else { return Ok(()) };
     let is_within =
         |given: Option<u32>, own: Option<u32>| own.is_none_or(|own| given.is_some_and(|given| given <= own));
     if is_within(given.calls_per_second, own.quotas.calls_per_second)

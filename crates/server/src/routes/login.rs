@@ -101,7 +101,7 @@ async fn admit(app: &App, directory: &Directory, account: &Account, token: &str)
 }
 
 pub(crate) async fn log_out(app: Allowed<Nothing, InCluster>, headers: HeaderMap, caller: Caller) -> HandlerResult {
-    let (Principal::Identity(identity), Some(token)) = (&app.principal, access::token(&headers)) else {
+    let (Principal::Identity(identity, _), Some(token)) = (&app.principal, access::token(&headers)) else {
         return Ok(reply::json(&LogOutReply { ended: false }));
     };
     let ended = identity.person.is_some();

@@ -63,7 +63,7 @@ impl InSpace {
     }
 
     fn queue_scope(&self, queue: &Selector) -> Option<Arc<QueueScope>> {
-        let Principal::Identity(identity) = &self.principal else { return None };
+        let Principal::Identity(identity, _) = &self.principal else { return None };
         let (identity, space, queue) = (Arc::clone(identity), self.space_name().into(), queue.clone());
         Some(Arc::new(QueueScope { identity, space, queue }))
     }

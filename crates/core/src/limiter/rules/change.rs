@@ -203,6 +203,11 @@ impl Limiter {
         }
     }
 
+    /// Whether a caller waits for the change of a rule or an override.
+    pub(crate) fn awaits_change(&self, caller: WaiterId) -> bool {
+        self.change_callers.contains_key(&caller)
+    }
+
     /// Forgets a caller that waits for a change. The change continues. False if it is not such a caller.
     pub(in crate::limiter) fn forget_caller(&mut self, caller: WaiterId, why: &Refusal, cx: &mut Context) -> bool {
         let Some(limit) = self.change_callers.get(&caller).copied() else { return false };

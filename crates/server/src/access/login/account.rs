@@ -8,8 +8,8 @@ use willow_core::access::{self, Directory, Issuer, LogIn, Provider, TokenHash, h
 
 use crate::{
     auth::{
+        attributes::text,
         email::{EMAIL, Verification},
-        signed::text,
     },
     reply::Failure,
 };

@@ -11,7 +11,7 @@ use willow_query::{Filter, Query, TextError};
 use super::items::read_until;
 use crate::{
     access::{Allowed, ItemsAdd},
-    caller::Caller,
+    caller::{Caller, Receipts},
     convert::item as to,
     extract::{Args, Named, Parameters, Within},
     reply::{self, Failure, HandlerResult},
@@ -79,8 +79,8 @@ fn filter_of(text: &str) -> Result<Filter, Failure> {
 async fn declare_wait(app: &InSpace, wait: AwaitResult, caller: Caller) -> Infallible {
     if !wait.within.is_empty() {
         tokio::time::sleep(UNDECLARED_WAIT).await;
-        // The result does not depend on this. It fails during an upgrade, for example.
-        let _declared = app.propose(wait, caller.on_the_side()).await;
+        // The result does not depend on this, and the request stays a read. It fails during an upgrade, for example.
+        let _declared = app.propose(wait, Caller { receipts: Receipts::default(), ..caller.on_the_side() }).await;
     }
     std::future::pending().await
 }

@@ -186,6 +186,12 @@ async fn failure_214_a_cancellation_gives_back_only_what_is_in_scope() {
             }
         }
         assert_eq!(counts(&guarded).await, json!({"waiting": 1, "in_flight": 1}));
+        team.grant(&["a", "b"]).await;
+        let [lock, increment, (path, dequeue)] = calls("b");
+        for (path, body) in [lock, increment] {
+            team.post(path, &body).await.ok(200);
+        }
+        assert_eq!(team.post(path, &dequeue).await.ok(200)["items"][0]["key_values"]["tenant"], "b");
         server.post("/v1/locks", &json!({"key_values": {"tenant": "a"}})).await.ok(200);
         server.post("/v1/locks", &json!({"key_values": {"tenant": "b"}})).await.problem(ErrorCode::LockHeld);
     }
@@ -391,4 +397,19 @@ async fn failure_221_a_narrow_grant_needs_no_leader_of_another_space() {
     guarded.server.faults.leaderless.set(willow_core::SpaceNumber::DEFAULT).unwrap();
     let taken = team.post("/v1/queues/q/dequeue", &json!({})).await.ok(200);
     assert_eq!(taken["items"][0]["key_values"]["tenant"], "a");
+}
+
+#[tokio::test]
+async fn failure_227_a_rule_that_is_created_during_a_revocation_is_not_reported_as_refused() {
+    let guarded = shop(true).await;
+    let team = Identity::with(&guarded, &[]).await;
+    for round in 0..10 {
+        let rule = json!({"name": format!("r{round}"), "key_values": {"round": round}, "limit": 1});
+        let (created, ()) = tokio::join!(team.post("/v1/limiter/rules", &rule), team.grant(&["a"]));
+        if created.json()["code"] == "RIGHTS_CHANGED" {
+            let found = guarded.server.call(Method::GET, &format!("/v1/limiter/rules/r{round}"), &Value::Null).await;
+            found.problem(ErrorCode::RuleNotFound);
+        }
+        team.grant(&[]).await;
+    }
 }

@@ -181,3 +181,28 @@ async fn keys_that_cannot_check_signatures_are_refused_at_once() {
         assert!(problem.detail.contains(reason), "{problem}");
     }
 }
+
+#[tokio::test]
+async fn failure_228_a_wait_ends_when_another_identity_takes_over_its_token() {
+    let issuer = Issuer::start(&[1]).await;
+    let (guarded, token) = (issuer.known_at("/keys").await, token(1));
+    let admin = async |path: &str, body: Value| guarded.post(&guarded.admin, path, body).await;
+    let add = async |name: &str, sub: &str, role: &str| {
+        let claims = json!([{"issuer": "ci", "claims": {"sub": sub}}]);
+        admin("/v1/access/identities", json!({"name": name, "grants": [{"allow": [role]}], "claims": claims}))
+            .await
+            .ok(201);
+    };
+    add("c", "job", "worker").await;
+    admin("/v1/locks", json!({"key_values": {"a": 1}})).await.ok(200);
+    let take_over = async {
+        let locks = async || admin("/v1/locks/query", json!({})).await.ok(200).to_string();
+        super::login::until(r#""position":1"#, locks).await;
+        add("b", "other", "reader").await;
+        add("d", "job", "reader").await;
+        assert!(locks().await.contains(r#""position":1"#), "neither comes first for this token");
+        add("a", "j*", "reader").await;
+    };
+    let wait = guarded.post(&token, "/v1/locks", json!({"key_values": {"a": 1}, "wait_ms": 300_000}));
+    tokio::join!(wait, take_over).0.problem(ErrorCode::RightsChanged);
+}
