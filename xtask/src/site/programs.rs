@@ -129,7 +129,8 @@ impl Programs {
     }
 
     fn typescript(&mut self, sh: &Shell) -> anyhow::Result<()> {
-        if !sh.path_exists("clients/typescript/dist") {
+        // `dist` itself exists in any case, because the programs are written there.
+        if !sh.path_exists("clients/typescript/dist/src") {
             skip::note("the TypeScript client is not built, so its programs are not tested; run `./run test clients`");
             return Ok(());
         }
