@@ -49,8 +49,7 @@ impl Principal {
             Self::Anonymous => false,
             Self::Unrestricted => directory.is_on,
             Self::Identity(known, attributes) => directory.current(known).is_none_or(|now| {
-                let is_taken_over =
-                    |it: &Attributes| it.identity(directory).is_none_or(|matched| matched.right != known.right);
+                let is_taken_over = |it: &Attributes| !it.still_prove(known.right, directory);
                 now.right != known.right || !Arc::ptr_eq(now, known) && attributes.as_ref().is_some_and(is_taken_over)
             }),
         }

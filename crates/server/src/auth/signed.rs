@@ -16,7 +16,7 @@ use willow_core::access::{Directory, Issuer, Keys, TokenHash};
 
 use super::{
     Principal,
-    attributes::Attributes,
+    attributes::{Attributes, SignedClaims},
     email::{EMAIL, Verification},
     issuer_keys::{PublishedKeys, key_set},
 };
@@ -101,13 +101,18 @@ impl SignedTokens {
             }
         }
         .into();
+        let mut refused_by = Vec::new();
         for issuer in directory.issuers.iter().filter(|issuer| *issuer.url == *url) {
             // Such a token would authenticate a whole group, and the person would be unknown.
             if issuer.provider.is_some() {
                 continue;
             }
-            let proved = proved_by(&claims, directory, issuer, now_ms);
-            match (self.check_signature(issuer, token, header.kid.as_deref(), header.alg), proved) {
+            let valid = valid_until(&claims, issuer, now_ms);
+            let signed = self.check_signature(issuer, token, header.kid.as_deref(), header.alg);
+            let is_refused = valid.is_err() || signed.is_err();
+            let proved = valid.and_then(|ends_ms| Ok((ends_ms, proved_by(&claims, directory, issuer, &refused_by)?)));
+            refused_by.extend(is_refused.then(|| issuer.clone()));
+            match (signed, proved) {
                 (Ok(()), Ok(proved)) => return Ok(proved),
                 (Ok(()), Err(reason)) => refused = reason.into(),
                 // There is no need to read the keys again for a token that would be refused anyway.
@@ -201,17 +206,21 @@ fn read(token: &str) -> Result<(Header, Value), String> {
     Ok((header, claims))
 }
 
-/// What a token with these claims proves if this issuer has signed it: an identity, until some time.
-fn proved_by(claims: &Value, directory: &Directory, issuer: &Issuer, now_ms: u64) -> Result<(u64, Principal), String> {
-    let ends_ms = valid_until(claims, issuer, now_ms)?;
+/// Who a valid token with these claims proves to be if this issuer has signed it.
+fn proved_by(
+    claims: &Value,
+    directory: &Directory,
+    issuer: &Issuer,
+    refused_by: &[Issuer],
+) -> Result<Principal, String> {
     let sub = claims["sub"].as_str().unwrap_or_default();
-    let attributes = Attributes::Claims(Arc::new((issuer.name.clone(), claims.clone())));
-    let principal = Principal::with(attributes, directory).ok_or_else(|| {
+    let signed = SignedClaims { claims: claims.clone(), issuer: issuer.name.clone(), refused_by: refused_by.to_vec() };
+    let attributes = Attributes::Claims(Arc::new(signed));
+    Principal::with(attributes, directory).ok_or_else(|| {
         let is_ignored = Verification::of(claims) != Verification::Verified && !claims[EMAIL].is_null();
         let note = if is_ignored { "; its `email` is ignored, because `email_verified` is not true" } else { "" };
         format!("the token of {} is valid, but no identity has its claims (`sub` is {sub:.200}){note}", issuer.name)
-    })?;
-    Ok((ends_ms, principal))
+    })
 }
 
 /// When a token with these claims ends, in ms since the Unix epoch, if it is for this cluster and valid now.

@@ -206,3 +206,32 @@ async fn failure_228_a_wait_ends_when_another_identity_takes_over_its_token() {
     let wait = guarded.post(&token, "/v1/locks", json!({"key_values": {"a": 1}, "wait_ms": 300_000}));
     tokio::join!(wait, take_over).0.problem(ErrorCode::RightsChanged);
 }
+
+#[tokio::test]
+async fn failure_228_so_does_one_that_an_issuer_with_the_same_url_takes_over() {
+    let issuer = Issuer::start(&[1]).await;
+    let (guarded, token) = (issuer.known_at("/keys").await, token(1));
+    let admin = async |path: &str, body: Value| guarded.post(&guarded.admin, path, body).await;
+    for (name, audience) in [("a", "another"), ("b", "willow")] {
+        let keys_url = format!("{}/keys", issuer.url);
+        let put = json!({"url": "https://ci.example", "audience": audience, "keys_url": keys_url});
+        let path = format!("/v1/access/issuers/{name}");
+        assert!(guarded.server.call_as(&guarded.admin, Method::PUT, &path, &put).await.status.is_success());
+    }
+    let add = async |name: &str, issuer: &str, role: &str| {
+        let claims = json!([{"issuer": issuer, "claims": {"sub": "job"}}]);
+        let identity = json!({"name": name, "grants": [{"allow": [role]}], "claims": claims});
+        admin("/v1/access/identities", identity).await.ok(201);
+    };
+    add("c", "ci", "worker").await;
+    admin("/v1/locks", json!({"key_values": {"a": 1}})).await.ok(200);
+    let take_over = async {
+        let locks = async || admin("/v1/locks/query", json!({})).await.ok(200).to_string();
+        super::login::until(r#""position":1"#, locks).await;
+        add("x", "a", "reader").await;
+        assert!(locks().await.contains(r#""position":1"#), "that issuer has another audience");
+        add("y", "b", "reader").await;
+    };
+    let wait = guarded.post(&token, "/v1/locks", json!({"key_values": {"a": 1}, "wait_ms": 300_000}));
+    tokio::join!(wait, take_over).0.problem(ErrorCode::RightsChanged);
+}
