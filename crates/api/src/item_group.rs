@@ -299,7 +299,8 @@ pub struct EnqueueMapRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(minimum = 60000, maximum = 31622400000_i64))]
     pub keep_ms: Option<u64>,
-    /// Not needed, because a repeated request adds only what is missing.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. If members were rejected, or without
+    /// an id, a repeated request adds only what is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,

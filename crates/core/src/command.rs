@@ -94,6 +94,29 @@ pub enum Command {
     App(apps::Command),
     /// A step of an erasure.
     Erase(Box<erase::Erase>),
+    /// Records the response to a request of many steps.
+    RecordResponse(RecordResponse),
+}
+
+/// Changes nothing, but has these bytes as its outcome. So they are recorded under its request id: see
+/// [`Space::recorded_response`](crate::Space::recorded_response).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordResponse(pub Box<[u8]>);
+
+declare! {
+    RecordResponse as it;
+    since: Feature::AddedGrants.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::Always,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Nothing,
+    if_match: None,
+    journal: None,
 }
 
 /// Changes the settings of a space.
@@ -211,6 +234,7 @@ impl Command {
             Self::Group(command) => command,
             Self::Access(command) => &**command,
             Self::AddEntry(operation) => operation,
+            Self::RecordResponse(operation) => operation,
             Self::ConfigureSpace(operation) => operation,
             Self::Partition(command) => &**command,
             Self::App(command) => command.declaration(),
@@ -386,13 +410,22 @@ pub struct CancelRequest {
     /// What may be taken back, if the caller may have lost rights since its request. The rest stays until its lease expires.
     #[serde(rename = "+23 within")]
     pub within: Option<Box<UndoReach>>,
+    /// Cancels nothing: see [`CancelRequest::of_refusals`].
+    #[serde(rename = "+23 only_refusals")]
+    pub only_refusals: bool,
 }
 
 impl CancelRequest {
     /// Takes back whatever the request was given.
     #[must_use]
     pub const fn of(request: RequestId) -> Self {
-        Self { request, within: None }
+        Self { request, within: None, only_refusals: false }
+    }
+
+    /// Forgets the parts of a request of which all items were refused, so that its retry is executed again.
+    #[must_use]
+    pub const fn of_refusals(request: RequestId) -> Self {
+        Self { request, within: None, only_refusals: true }
     }
 }
 

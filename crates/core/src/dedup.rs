@@ -6,7 +6,8 @@
 //!     └ retry: the same ◄───────┴──────────┤ taken back: no client has seen it; a retry is executed again
 //!                                          └ cancelled: a retry is refused, unless the request has had an effect that stays
 //! ```
-//! Only requests that changed something are recorded. If a request was refused, a retry executes it again.
+//! Only requests that changed something are recorded. If a request was refused, a retry executes it again. For those
+//! that take several commands, see [`crate::PartOf`].
 
 mod recorded_answer;
 
@@ -50,6 +51,9 @@ pub(crate) struct Record {
     /// Whether it must be in the partition that owns [`RequestId::anchor`].
     #[serde(rename = "+17 is_anchor")]
     is_anchor: bool,
+    /// The request of which it is a part, if that has to find it: it has a grant, or only refusals.
+    #[serde(rename = "+23 whole")]
+    whole: Option<Box<RequestId>>,
 }
 
 impl Row for Record {
@@ -67,7 +71,7 @@ enum Answer {
     Cancelled,
 }
 
-shift_fields!(Record { id, command, answer, calls, expires_ms: log_time, number: count, value_hash, is_anchor });
+shift_fields!(Record { id, command, answer, calls, expires_ms: log_time, number: count, value_hash, is_anchor, whole });
 
 impl Shift for Answer {
     fn shift(&mut self, _: TimeShift) {
@@ -121,12 +125,21 @@ pub(crate) struct Dedup {
     waiting: BTreeMap<WaiterId, Slot<Record>>,
     /// The same requests by identity.
     waits: BTreeSet<(IdentityNumber, WaiterId)>,
+    /// The records that have a [`Record::whole`], by that and their number.
+    parts: BTreeMap<(RequestId, u64), RequestId>,
 }
 
 impl Dedup {
     /// The status of a request. Notes the call, which gets the same answer as earlier calls.
     pub(crate) fn status(&mut self, request: &Request, version: LogVersion) -> RequestStatus {
-        let Some(slot) = self.records.slot(&request.id) else { return RequestStatus::New };
+        let Some(slot) = self.records.slot(&request.id) else {
+            let whole = request.part_of.filter(|it| !it.has_begun).and_then(|it| self.records.by_key(&it.request));
+            return if whole.is_some_and(Record::is_cancellation) {
+                RequestStatus::Cancelled
+            } else {
+                RequestStatus::New
+            };
+        };
         let Some(record) = self.records.get_mut(slot) else { return RequestStatus::New };
         if record.answer == Answer::Cancelled {
             return RequestStatus::Cancelled;
@@ -148,32 +161,50 @@ impl Dedup {
         if let Answer::Known(bytes) = &record.answer { Some(RecordedAnswer::decode(bytes)) } else { None }
     }
 
-    /// Records the answer to a request that changed something.
+    /// Whether a retry gets this outcome, instead of being executed again.
+    pub(crate) fn is_recorded(request: &Request, outcome: &Outcome, version: LogVersion) -> bool {
+        match outcome {
+            // The retry of an incomplete map adds what is missing.
+            Outcome::Queue(queue::Outcome::MapEnqueued(map)) if version.has(Feature::AddedGrants) => {
+                map.1.iter().all(Result::is_ok)
+            }
+            Outcome::Queue(queue::Outcome::Dequeued(_)) => outcome.has_changed(),
+            _ => outcome.has_changed() || request.part_of.is_some(),
+        }
+    }
+
+    /// The parts of a request that have a grant, or only refusals.
+    pub(crate) fn parts_of(&self, whole: RequestId) -> Vec<RequestId> {
+        let parts = self.parts.range((whole, 0)..=(whole, u64::MAX));
+        parts.map(|(_, part)| *part).take(limits::BATCH_ITEMS).collect()
+    }
+
+    /// See [`crate::command::CancelRequest::of_refusals`].
+    pub(crate) fn forget_refusals(&mut self, whole: RequestId, version: LogVersion) {
+        for part in self.parts_of(whole) {
+            if matches!(self.left_behind(&part), Some(LeftBehind::Answer(answer)) if answer.is_refusal()) {
+                self.forget(&part, None, version);
+            }
+        }
+    }
+
+    /// Records the answer to a request.
     pub(crate) fn record(&mut self, request: &Request, outcome: &Outcome, now_ms: u64, version: LogVersion) {
-        let Request { id, command, call, as_sent } = *request;
+        let Request { id, command, call, as_sent, part_of } = *request;
         let command = as_sent.unwrap_or(command);
-        let known = |answer: RecordedAnswer| Answer::Known(answer.encode(version));
-        let (answer, expires_ms) = match outcome {
-            Outcome::Waiting(waiter) => (Answer::Waiting(*waiter), 0),
+        let recorded = match outcome {
             // A retry may not know the item any more, so the response cannot be derived from its command.
             Outcome::Queue(queue::Outcome::Enqueued(results)) if as_sent.is_some() && results.len() == 1 => {
-                (known(RecordedAnswer::Whole(Box::new(outcome.clone()))), expires_ms(id, now_ms))
+                RecordedAnswer::Whole(Box::new(outcome.clone()))
             }
-            outcome => (known(RecordedAnswer::of(outcome, version)), expires_ms(id, now_ms)),
+            outcome => RecordedAnswer::of(outcome, version),
         };
-        self.insert(
-            Record {
-                id,
-                command,
-                answer,
-                calls: [call].into(),
-                expires_ms,
-                number: 0,
-                value_hash: None,
-                is_anchor: false,
-            },
-            version,
-        );
+        let (answer, expires_ms) = match outcome {
+            Outcome::Waiting(waiter) => (Answer::Waiting(*waiter), 0),
+            _ => (Answer::Known(recorded.encode(version)), expires_ms(id, now_ms)),
+        };
+        let whole = part_of.filter(|_| recorded.is_grant() || recorded.is_refusal()).map(|it| Box::new(it.request));
+        self.insert(Record { calls: [call].into(), whole, ..Record::new(id, command, answer, expires_ms) }, version);
     }
 
     /// Records the answer of a wait that has ended, or forgets the request if nothing was changed.
@@ -229,12 +260,7 @@ impl Dedup {
     /// Refuses this request from now on.
     pub(crate) fn cancel(&mut self, id: RequestId, now_ms: u64, version: LogVersion) {
         self.records.slot(&id).and_then(|slot| self.remove(slot));
-        let (command, calls) = (Fingerprint::default(), Box::default());
-        let (answer, expires_ms) = (Answer::Cancelled, expires_ms(id, now_ms));
-        self.insert(
-            Record { id, command, answer, calls, expires_ms, number: 0, value_hash: None, is_anchor: false },
-            version,
-        );
+        self.insert(Record::new(id, Fingerprint::default(), Answer::Cancelled, expires_ms(id, now_ms)), version);
     }
 
     /// Drops an answer that names an erased value. A retry is refused, because it would bring the value back.
@@ -311,6 +337,7 @@ impl Dedup {
             return;
         }
         let (client, bytes) = (record.id.client, record.bytes());
+        self.parts.extend(record.whole.as_deref().map(|whole| ((*whole, record.number), record.id)));
         self.expiry.insert((record.expires_ms, record.number), slot);
         self.of_client.insert((client, record.number), slot);
         self.capacity.insert(record.id.identity(), (record.number, slot), bytes);
@@ -326,6 +353,7 @@ impl Dedup {
             return Some(record);
         }
         let (client, bytes) = (record.id.client, record.bytes());
+        record.whole.as_deref().and_then(|whole| self.parts.remove(&(*whole, record.number)));
         self.expiry.remove(&(record.expires_ms, record.number));
         self.of_client.remove(&(client, record.number));
         self.capacity.remove(record.id.identity(), (record.number, slot), bytes);
@@ -341,6 +369,11 @@ impl Dedup {
 }
 
 impl Record {
+    fn new(id: RequestId, command: Fingerprint, answer: Answer, expires_ms: u64) -> Self {
+        let calls = Box::default();
+        Self { id, command, answer, calls, expires_ms, number: 0, value_hash: None, is_anchor: false, whole: None }
+    }
+
     fn add_call(&mut self, call: CallId, version: LogVersion) {
         if self.calls.contains(&call) {
             return;
@@ -476,8 +509,7 @@ impl Dedup {
     /// Without a choice, this only notes that there are several attempts. It is recorded like an answer, so it expires like one, and
     /// moves with the hash of the anchor.
     pub(crate) fn set_choice(&mut self, id: RequestId, choice: Option<Choice>, now_ms: u64, version: LogVersion) {
-        let request =
-            Request { id: id.of_choice(), command: Fingerprint::default(), call: CallId::first(0), as_sent: None };
+        let request = Request { id: id.of_choice(), ..Request::unnamed(0, CallId::first(0), None) };
         let outcome = Outcome::Partition(choice.map_or(PartitionOutcome::Repeated, PartitionOutcome::Chosen));
         self.records.slot(&request.id).and_then(|old| self.remove(old));
         self.record(&request, &outcome, now_ms, version);

@@ -63,7 +63,7 @@ pub mod version;
 pub use command::{
     Batch, Command, Envelope,
     operation::Operation,
-    request::{self, CallId, Request, RequestId},
+    request::{self, CallId, PartOf, Request, RequestId},
 };
 
 use context::Context;

@@ -364,7 +364,7 @@ impl Space {
         let reply = self.dispatch(command);
         // This must come before `follow_up`, which may already bring the final answer of this command.
         if let Ok(outcome) = &reply
-            && outcome.has_changed()
+            && Dedup::is_recorded(request, outcome, self.cx.version)
         {
             self.dedup.record(request, outcome, self.cx.now_ms, self.cx.version);
         }
@@ -398,6 +398,7 @@ impl Space {
             Command::Partition(command) => self.apply_to_partition(*command),
             // Its note adds the entry.
             Command::AddEntry(_) => Ok(Outcome::Done),
+            Command::RecordResponse(response) => Ok(Outcome::Response(response.0)),
             Command::ConfigureSpace(configure) => {
                 self.queues.max_bytes = configure.max_bytes;
                 Ok(Outcome::Done)

@@ -33,6 +33,7 @@ mod placement;
 mod problems;
 mod records;
 mod repair;
+mod responses;
 mod restart_group;
 mod restore_space;
 mod schedules;

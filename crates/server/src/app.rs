@@ -236,7 +236,7 @@ impl App {
             Principal::Identity(one, _) => command = command.sent_by(one, caller.hidden.clone(), caller.as_sent),
             Principal::Anonymous | Principal::Unrestricted => caller.hidden.hide_in(&mut command),
         }
-        let (overlap, request_id, from) = (caller.overlap, caller.request_id, caller.from);
+        let (overlap, request_id, from) = (caller.overlap, caller.request_id, caller.from.in_part(caller.part_of));
         if overlap == Overlap::May && self.backend.keeps_order(space, &command) {
             caller.receipts.set_sequenced();
         } else if overlap != Overlap::Alone {

@@ -19,7 +19,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use willow_core::{Outcome, RequestId};
+use willow_core::{Outcome, PartOf, RequestId};
 use willow_node::Receipt;
 
 use crate::{
@@ -33,6 +33,8 @@ use crate::{
 pub(crate) struct Caller {
     /// Identifies a retried request. `None` if the caller cannot retry it.
     pub(crate) request_id: Option<RequestId>,
+    /// The whole request, if the command is only a part of it.
+    pub(crate) part_of: Option<PartOf>,
     /// After this time, a call that waits wants to hear that it still does, and then retries the request.
     pub(crate) preferred_wait: Option<Duration>,
     /// Whether its command may be repeated without a request id.
@@ -107,10 +109,15 @@ impl Caller {
         Self { request_id: None, preferred_wait: None, is_idempotent: true, overlap: Overlap::Alone, ..self.clone() }
     }
 
-    /// The caller of one part of a request that is processed in several parts.
-    pub(crate) fn part(&self, number: usize, parts: usize) -> Self {
-        let overlap = if parts == 1 { self.overlap } else { self.overlap.at_most_in_turn() };
-        Self { request_id: self.request_id.map(|id| id.part(number)), overlap, ..self.clone() }
+    /// The caller of one command of a request that takes several. See [`PartOf`].
+    pub(crate) fn part(&self, number: usize, has_begun: bool) -> Self {
+        let part_of = self.part_of.or_else(|| self.request_id.map(|request| PartOf { request, has_begun }));
+        Self {
+            request_id: self.request_id.map(|id| id.part(number)),
+            part_of: part_of.map(|it| PartOf { has_begun: it.has_begun || has_begun, ..it }),
+            overlap: self.overlap.at_most_in_turn(),
+            ..self.clone()
+        }
     }
 
     /// Notes the outcome of one of its commands.

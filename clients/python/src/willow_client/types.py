@@ -1813,7 +1813,9 @@ class EnqueueMapRequest(TypedDict):
     """What happens if a member is dead-lettered or cancelled. The default is `fail`."""
 
     request_id: NotRequired[str]
-    """Not needed, because a repeated request adds only what is missing."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. If members were rejected,
+    or without an id, a repeated request adds only what is missing.
+    """
 
     total: int
     """The number of all members."""

@@ -1483,7 +1483,10 @@ export interface EnqueueMapRequest {
   merge?: MapMerge;
   /** What happens if a member is dead-lettered or cancelled. The default is `fail`. */
   on_failure?: OnFailure;
-  /** Not needed, because a repeated request adds only what is missing. */
+  /**
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. If members were rejected,
+   * or without an id, a repeated request adds only what is missing.
+   */
   request_id?: string;
   /** The number of all members. */
   total: number;

@@ -47,6 +47,7 @@ impl Command {
         }
         if !version.has(Feature::CurrentJobs) && command.has_job_hints() {
             command.change_new_items(|item| {
+                item.behind = queue::Behind::Nothing;
                 item.timing.iter_mut().for_each(|it| it.newest_known = None);
                 item.declared.iter_mut().for_each(|it| (it.defaults, it.equivalent_data) = (None, None));
             });
@@ -106,10 +107,11 @@ impl Command {
         }
     }
 
-    /// Whether a new item has defaults, equivalent data, or the condition of a rerun.
+    /// Whether a new item has defaults, equivalent data, the condition of a rerun, or a refused item ahead of it.
     pub(crate) fn has_job_hints(&self) -> bool {
         self.new_items().any(|item| {
-            item.timing.iter().any(|it| it.newest_known.is_some())
+            item.behind != queue::Behind::Nothing
+                || item.timing.iter().any(|it| it.newest_known.is_some())
                 || item.declared.iter().any(|it| it.defaults.is_some() || it.equivalent_data.is_some())
         })
     }

@@ -49,9 +49,6 @@ pub struct Route {
     /// Set for a dequeue that must take nothing, and only repeat a recorded answer with this item.
     #[serde(rename = "+18 repeats")]
     pub repeats: Option<Id>,
-    /// The request of which this is a part with an id of its own. A cancellation of that request refuses it, too.
-    #[serde(rename = "+23 part_of")]
-    pub part_of: Option<RequestId>,
 }
 
 /// What a dequeue does in its anchor, the partition that owns the hash of its request id. The anchor records the request, and answers

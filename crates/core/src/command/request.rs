@@ -21,6 +21,23 @@ pub struct Request {
     /// A retry has the same, even if the grants or the original have changed.
     #[serde(rename = "+23 as_sent")]
     pub as_sent: Option<Fingerprint>,
+    /// Set if the client's request takes several commands.
+    #[serde(rename = "+23 part_of")]
+    pub part_of: Option<PartOf>,
+}
+
+/// The request to which a command belongs, if that takes several: it is too large for one log entry, or has several values of a partition
+/// key. Its parts must behave like one command, although each has an id of its own:
+///
+/// - A part is recorded even if all its items are refused, because another part may have an effect. If none has, whoever has divided the
+///   request sends [`CancelRequest::of_refusals`](super::CancelRequest::of_refusals), so that a retry is executed again.
+/// - A cancellation of the request takes back what its parts were granted, and refuses them unless the request has begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PartOf {
+    /// The id that the client has sent.
+    pub request: RequestId,
+    /// Whether another part has taken effect. That cannot be undone, so the whole request counts as earlier than its cancellation.
+    pub has_begun: bool,
 }
 
 impl Request {
@@ -28,13 +45,14 @@ impl Request {
     #[must_use]
     pub fn new(id: RequestId, command: &Command, call: CallId) -> Self {
         let own = Fingerprint::of(command.itself());
-        Self { id, command: own, call, as_sent: command.fingerprint_as_sent().filter(|as_sent| *as_sent != own) }
+        let as_sent = command.fingerprint_as_sent().filter(|as_sent| *as_sent != own);
+        Self { id, command: own, call, as_sent, part_of: None }
     }
 
     /// The same request for a log of this version.
     #[must_use]
     pub fn in_version(self, version: LogVersion) -> Self {
-        Self { as_sent: self.as_sent.filter(|_| version.has(Feature::AddedGrants)), ..self }
+        if version.has(Feature::AddedGrants) { self } else { Self { as_sent: None, part_of: None, ..self } }
     }
 
     /// Whether it is a retry of the request that was recorded with this hash. An older log has recorded the narrowed command.
@@ -49,7 +67,7 @@ impl Request {
         let id = RequestId { client: UNNAMED, request: entropy.to_be_bytes() };
         let last = identity.map_or([0xFF; 4], |identity| identity.0.to_be_bytes());
         let client = [[0xFF; 4], last].concat().try_into().unwrap_or(UNNAMED);
-        Self { id: RequestId { client, ..id }, command: Fingerprint::default(), call, as_sent: None }
+        Self { id: RequestId { client, ..id }, command: Fingerprint::default(), call, as_sent: None, part_of: None }
     }
 }
 
@@ -203,6 +221,7 @@ impl Fingerprint {
             Command::Queue(queue::Command::Enqueue(enqueue)) if enqueue.has_period() => {
                 Some(Command::from(enqueue.clone().without_times()).without_extras(LogVersion::FIRST))
             }
+            Command::Queue(queue::Command::EnqueueMap(map)) => Some(map.clone().without_times_and_traces().into()),
             Command::Limit(limiter::Command::Check(check)) => {
                 Some(limiter::Check { entries: check.entries.clone(), bound: limiter::WindowBound::default() }.into())
             }

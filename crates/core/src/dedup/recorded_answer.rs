@@ -140,6 +140,17 @@ impl RecordedAnswer {
         }
     }
 
+    /// Whether it answers a batch of which all items were refused.
+    pub(crate) fn is_refusal(&self) -> bool {
+        match self {
+            Self::Whole(outcome) => !outcome.has_changed(),
+            Self::Enqueued(items) => items.iter().all(|item| matches!(item, RecordedItem::Whole(Err(_)))),
+            Self::Acked(acks) => acks.refused.len() == acks.items as usize,
+            Self::Settled(results, next) => next.is_empty() && results.iter().all(Result::is_err),
+            _ => false,
+        }
+    }
+
     /// The session that the request has started without a lock.
     pub(crate) fn session(&self) -> Option<locker::SessionId> {
         let Self::Whole(outcome) = self else { return None };

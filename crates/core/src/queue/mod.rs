@@ -39,7 +39,7 @@ pub use crate::types::{
     attempt::{FailedAttempt, ItemDetails, PastAttempts},
     dequeue::{BatchOptions, Dequeue, Fair, Order, Toleration, TolerationOperator},
     item::{
-        After, Backoff, Data, FailureHandler, Inherited, ItemChange, ItemOptions, ItemSource, JobDeclaration,
+        After, Backoff, Behind, Data, FailureHandler, Inherited, ItemChange, ItemOptions, ItemSource, JobDeclaration,
         JobOptions, NewItem, Other, Period, SomeBackoff, SomeItemOptions, TaskSettings, Timing,
     },
     item_group::{ItemGroupView, Member, MemberCounts},
@@ -84,7 +84,7 @@ pub use command::Command;
 pub use commands::ack::Ack;
 pub use commands::add_due_item::AddDueItem;
 pub use commands::await_result::AwaitResult;
-pub use commands::enqueue::Enqueue;
+pub use commands::enqueue::{Enqueue, RefusedItems};
 pub use commands::enqueue_map::EnqueueMap;
 pub use commands::extend::Extend;
 pub use commands::nack::Nack;

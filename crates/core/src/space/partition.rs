@@ -19,9 +19,9 @@ use willow_model::{
 };
 
 use crate::{
-    Command, Outcome, Refusal, Reply, Request, Space,
+    Command, Outcome, Reply, Request, Space,
     command::partition::{Expectation, PartitionCommand, Route},
-    dedup::Record,
+    dedup::Dedup,
     limiter, locker,
     partition_map::{HashRange, Owners, ValueHash},
     queue,
@@ -150,7 +150,10 @@ impl Space {
         let is_bound =
             |session| route.is_some_and(|route| route.expects == Expectation::Any) && self.locker.is_bound(session);
         match (route, command) {
-            (None, Command::Partition(_) | Command::AddEntry(_) | Command::AdvanceCursor(_)) => Ok(()),
+            (
+                None,
+                Command::Partition(_) | Command::AddEntry(_) | Command::AdvanceCursor(_) | Command::RecordResponse(_),
+            ) => Ok(()),
             (None, Command::CallerGone(_) | Command::Queue(queue::Command::SupplySegment(_))) if !self.is_frozen() => {
                 Ok(())
             }
@@ -177,11 +180,8 @@ impl Space {
         mut command: Command,
     ) -> Reply {
         self.check_route(route, &command)?;
-        let Route { expects, is_copy, records_empty, borrow_ms, anchor, repeats, part_of } = route.unwrap_or_default();
+        let Route { expects, is_copy, records_empty, borrow_ms, anchor, repeats } = route.unwrap_or_default();
         let new_request = request.filter(|request| self.dedup.records.slot(&request.id).is_none());
-        if new_request.and(part_of).and_then(|id| self.dedup.records.by_key(&id)).is_some_and(Record::is_cancellation) {
-            return Err(Refusal::WaitCancelled);
-        }
         let anchored = request.filter(|_| anchor.is_some());
         if let Some(retry) =
             anchored.filter(|it| self.dedup.is_retry(it, self.cx.version) || self.dedup.is_contested(it.id))
@@ -231,7 +231,7 @@ impl Space {
             self.contest(request.id);
         }
         if let (Some(request), Ok(outcome)) = (new_request, &reply) {
-            if records_empty && !outcome.has_changed() {
+            if records_empty && !Dedup::is_recorded(&request, outcome, self.cx.version) {
                 self.dedup.record(&request, outcome, self.cx.now_ms, self.cx.version);
             }
             hash.into_iter().for_each(|hash| self.dedup.set_value_hash(&request.id, hash));

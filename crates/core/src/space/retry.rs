@@ -3,7 +3,7 @@
 use willow_model::bugs::{self, Bug};
 
 use crate::{
-    Command, Feature, Outcome, Refusal, Reply, Space, WaiterId,
+    Command, Feature, Outcome, Refusal, Reply, RequestId, Space, WaiterId,
     access::UndoReach,
     command::{CallerGone, CancelRequest, request::Attempt},
     context::callers::{self, Away},
@@ -121,13 +121,23 @@ impl Space {
         Ok(Outcome::Done)
     }
 
-    pub(crate) fn cancel_request(&mut self, CancelRequest { request, within }: &CancelRequest) -> Reply {
+    pub(crate) fn cancel_request(&mut self, cancel: &CancelRequest) -> Reply {
+        let CancelRequest { request, ref within, only_refusals } = *cancel;
+        if only_refusals {
+            self.dedup.forget_refusals(request, self.cx.version);
+            return Ok(Outcome::Cancelled { undone: false });
+        }
+        let parts = self.dedup.parts_of(request).into_iter().filter(|part| *part != request);
+        let undone = parts.chain([request]).filter(|id| self.cancel_one(id, within.as_deref())).count();
+        Ok(Outcome::Cancelled { undone: undone > 0 })
+    }
+
+    /// Returns whether there was something to end or undo.
+    fn cancel_one(&mut self, request: &RequestId, within: Option<&UndoReach>) -> bool {
         let is_exact = self.cx.has(Feature::AddedGrants);
         let (undone, stays) = match self.dedup.left_behind(request) {
             // Nothing stops such a change.
-            Some(LeftBehind::Wait(waiter)) if is_exact && self.limiter.awaits_change(waiter) => {
-                return Ok(Outcome::Cancelled { undone: false });
-            }
+            Some(LeftBehind::Wait(waiter)) if is_exact && self.limiter.awaits_change(waiter) => return false,
             Some(LeftBehind::Wait(waiter)) => {
                 self.end_wait(waiter);
                 (true, None)
@@ -151,7 +161,7 @@ impl Space {
             Some(_unchanged) => {}
             None => self.dedup.cancel(*request, self.cx.now_ms, self.cx.version),
         }
-        Ok(Outcome::Cancelled { undone })
+        undone
     }
 
     pub(crate) fn end_wait(&mut self, waiter: WaiterId) {
@@ -214,6 +224,13 @@ impl Space {
     #[must_use]
     pub fn recorded_outcome(&self, attempt: Attempt) -> Option<Outcome> {
         if let RecordedAnswer::Whole(outcome) = self.dedup.answer_to(attempt)? { Some(*outcome) } else { None }
+    }
+
+    /// What a [`RecordResponse`](crate::command::RecordResponse) with this id has recorded.
+    #[must_use]
+    pub fn recorded_response(&self, id: &RequestId) -> Option<Box<[u8]>> {
+        let LeftBehind::Answer(RecordedAnswer::Whole(outcome)) = self.dedup.left_behind(id)? else { return None };
+        if let Outcome::Response(bytes) = *outcome { Some(bytes) } else { None }
     }
 
     /// Answers a retried request from the record. Shows the time that a lease has left now. With the old value, the

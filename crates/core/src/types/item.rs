@@ -53,10 +53,27 @@ pub struct NewItem {
     /// The item that it is restored from. Such a copy never replaces a waiting item, whose data is newer.
     #[serde(rename = "+22 copy_of")]
     pub copy_of: Option<Box<Id>>,
+    /// What earlier parts of its batch have refused.
+    #[serde(rename = "+23 behind")]
+    pub behind: Behind,
     /// What the server has built it from: a finished item, or the channel of a schedule. A retry is recognized by this, because the item may
     /// be another one then. It is not in the log.
     #[serde(skip)]
     pub read_from: Option<Box<Id>>,
+}
+
+/// The refused item of an earlier log entry that a new item must not overtake. A greater value includes the smaller ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Behind {
+    /// There is none.
+    #[default]
+    Nothing,
+    /// One of its channel, which is in strict order if that is the default of the queue.
+    DefaultOrder,
+    /// One of its channel in strict order.
+    StrictOrder,
+    /// One of a channel that it waits for.
+    Dependency,
 }
 
 impl NewItem {

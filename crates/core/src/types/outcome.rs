@@ -55,6 +55,8 @@ pub enum Outcome {
     App(app::Outcome),
     /// A step of an erasure.
     Erased(Box<super::erasure::Findings>),
+    /// A response that the server has had recorded.
+    Response(Box<[u8]>),
 }
 
 /// Why a command was refused. Each family of operations has its own error enum. The API maps each error to a code.

@@ -23,7 +23,7 @@ use crate::time_shift::{Shift, TimeShift, shift_fields, timeless};
 
 timeless!(Death, GrantEnd, OnFailure, Position, How, Mode, SessionId, LeaseToken, AnchorDate);
 timeless!(Costs, Data, Blob, PayloadRef, Taint, Timetable, Other);
-timeless!(crate::access::Reach);
+timeless!(crate::access::Reach, crate::queue::Behind);
 timeless!(FailureHandler, Inherited, JobOptions, JobFailure, RuleOwner, ScheduleOwner);
 // Parts of requests. Callers do not know the time of the log.
 timeless!(Dequeue, SomeItemOptions, JobDeclaration, QueueDeclaration);
@@ -40,7 +40,7 @@ shift_fields! {
     }
     NewItem {
         key_values, data, content_type, options, delay_ms: duration, expires_in_ms: duration, idempotency_key, trace, timing,
-        source, costs, member, declared, on_failure, copy_of, read_from,
+        source, costs, member, declared, on_failure, copy_of, behind, read_from,
     }
     Timing { due_ms: wall_time, postpone_max_ms: duration, after, newest_known }
     After { others, ignores_failures, ended, within }

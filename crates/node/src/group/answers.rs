@@ -49,7 +49,7 @@ impl Group {
             }
             Call::Read(_) if self.turns_away(self.has_no_leader()) => Ok(Answer::Read(Err(ReadError::NoLeader))),
             Call::Propose { envelope, connection } => {
-                Ok(self.answer_propose(envelope, Caller { node: from, connection }).await)
+                Ok(self.answer_propose(envelope, Caller { node: from, connection, part_of: None }).await)
             }
             Call::ReadIndex => Ok(Answer::ReadIndex(consensus.read_index().await)),
             Call::Read(read) => Ok(Answer::Read(self.answer_read(*read).await.map(|answer| answer.map(Box::new)))),

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use willow_core::command::CallerGone;
-use willow_core::{CallId, Command, Envelope, LogVersion, Outcome, Refusal, Request, RequestId, SpaceNumber};
+use willow_core::{CallId, Command, Envelope, LogVersion, Outcome, PartOf, Refusal, Request, RequestId, SpaceNumber};
 use willow_model::bugs::{self, Bug};
 
 use super::destination::Destination;
@@ -62,14 +62,15 @@ impl NewCommand {
         version: LogVersion,
         space: SpaceNumber,
         command: Command,
-        request_id: Option<RequestId>,
+        (request_id, part_of): (Option<RequestId>, Option<PartOf>),
     ) -> Result<Self, ProposeError> {
         let may_wait = command.may_wait();
         let call = CallId::first(entropy);
         // A command that may grant something always gets a request. Nodes need it to retry the command, and to report
         // that the caller is gone.
         let unnamed = command.may_grant().then(|| Request::unnamed(entropy, call, command.identity()));
-        let request = request_id.map(|id| Request::new(id, &command, call).in_version(version)).or(unnamed);
+        let named = |id| Request { part_of, ..Request::new(id, &command, call) }.in_version(version);
+        let request = request_id.map(named).or(unnamed);
         let is_retryable = request.is_some() || command.is_idempotent();
         let encoded = EncodedCommand::new(Envelope { space, request_id: request, entropy, command }, version)?;
         Ok(Self { encoded, is_retryable, may_wait })
@@ -133,7 +134,8 @@ impl Group {
             && space == SpaceNumber::DEFAULT
             && !matches!(command.itself(), Command::Queue(_));
         // The command is encoded before there is a future, so that the future needs no memory for it.
-        let new = |command| NewCommand::new(self.entropy.draw(), self.version(), space, command, request_id);
+        let (request, caller) = ((request_id, caller.part_of), caller.in_part(None));
+        let new = |command| NewCommand::new(self.entropy.draw(), self.version(), space, command, request);
         match self.readable(command).and_then(new) {
             Ok(command) if stays => {
                 Box::pin(self.propose_alone(command.encoded, request_id.is_none_or(|id| id.is_unnamed()), caller))
@@ -320,7 +322,7 @@ impl Destination {
         };
         let command = group.readable(command)?;
         let NewCommand { encoded, is_retryable, may_wait } =
-            NewCommand::new(self.entropy().draw(), group.version(), space, command, request_id)?;
+            NewCommand::new(self.entropy().draw(), group.version(), space, command, (request_id, caller.part_of))?;
         let reporter = || self.reporter_of(&encoded);
         let receipt =
             NewCommand::receipt(&encoded, CallId::whole, request_id.is_none_or(|id| id.is_unnamed()), reporter);

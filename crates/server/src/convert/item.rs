@@ -85,6 +85,7 @@ pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Fail
         declared: item.declared.map(task::of_job).transpose().map_err(|it| it.inside("declared."))?.map(Box::new),
         on_failure: item.on_failure.map(queue::handler).map(Box::new),
         copy_of: item.copy_of.map(Box::new),
+        behind: willow_core::queue::Behind::Nothing,
         read_from: None,
     })
 }

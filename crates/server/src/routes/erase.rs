@@ -5,6 +5,7 @@ use willow_api::{
     erasure::{EraseRequest, ErasedCounts, Erasure, KeptResource},
 };
 use willow_core::{
+    RequestId, SpaceNumber,
     erasure::{Counts, Kept, KeptKind, Selection},
     journal::AddEntry,
 };
@@ -14,6 +15,8 @@ use willow_node::{EraseError, EraseProgress, EraseState};
 use super::{changes::add_entry, paging::ListTokens, spaces::check_visible};
 use crate::{
     access::{Allowed, InCluster, SpacesManage},
+    app::App,
+    caller::Caller,
     convert::{
         self,
         refusal::{self, no_such_space},
@@ -42,16 +45,25 @@ pub(crate) async fn erase_value(
             "this is not a token for this space, these key values and this `dry_run`; leave it out to start again";
         Problem::new(ErrorCode::InvalidField, detail).at("resume_token")
     })?;
-    let key = selection.key.clone();
-    let request =
-        willow_node::EraseRequest { space, selection, is_dry_run: dry_run, is_urgent: now, limit_ms: CALL_MS };
+    let (key, id) = (selection.key.clone(), record_id(&body.caller, space, &key_values).filter(|_| !dry_run));
+    let replayed = match id {
+        Some(id) => recorded(&app, id).await?,
+        None => None,
+    };
+    // What stays may name the value, so it is not recorded. A dry run finds it again.
+    let (is_dry_run, progress) = if replayed.is_some() { (true, None) } else { (dry_run, progress) };
+    let request = willow_node::EraseRequest { space, selection, is_dry_run, is_urgent: now, limit_ms: CALL_MS };
     let erased = app.backend.erase(request, progress.unwrap_or_default()).await.map_err(|error| match error {
         EraseError::Propose(error) => refusal::propose_error(error, true).into(),
         EraseError::Read(error) => refusal::read_error(error),
     })?;
+    let kept = erased.kept.into_iter().map(kept).collect();
+    if let Some(replayed) = replayed {
+        return Ok(reply::json(&Erasure { kept, ..replayed }));
+    }
     let mut erasure = Erasure {
         erased: counts(erased.progress.counts),
-        kept: erased.kept.into_iter().map(kept).collect(),
+        kept: Vec::new(),
         in_use: false,
         resume_token: Some(tokens.seal(&erased.progress)),
         waits_for: None,
@@ -69,8 +81,31 @@ pub(crate) async fn erase_value(
         let what =
             format!("erased a value of `{key}`; items: {items}, dead letters: {dead_letters}, records: {records}");
         add_entry(&app, (&name, space), AddEntry::Erased(what.into()), body.caller).await;
+        if let Some(id) = id {
+            record(&app, id, &erasure).await;
+        }
     }
-    Ok(reply::json(&erasure))
+    Ok(reply::json(&Erasure { kept, ..erasure }))
+}
+
+/// The id under which a complete erasure is recorded, so that its retry spares newer data. A client may send the same request id with
+/// each `resume_token`, and for several values.
+fn record_id(caller: &Caller, space: SpaceNumber, key_values: &KeyValues) -> Option<RequestId> {
+    let hash = blake3::Hasher::new().update(&space.0.to_le_bytes()).update(key_values.as_bytes()).finalize();
+    Some(caller.request_id?.part(u64::from_le_bytes(*hash.as_bytes().first_chunk()?) as usize))
+}
+
+async fn recorded(app: &App, id: RequestId) -> Result<Option<Erasure>, Failure> {
+    let bytes = app.backend.node().recorded_response(id).await.map_err(refusal::read_error)?;
+    bytes.map(|bytes| serde_json::from_slice(&bytes).map_err(|error| Failure::unexpected(&error))).transpose()
+}
+
+/// The erasure is complete, so its caller need not know if this fails, as it does during an upgrade.
+async fn record(app: &App, id: RequestId, erasure: &Erasure) {
+    let bytes = serde_json::to_vec(erasure).expect("it consists of numbers");
+    if let Err(error) = app.backend.node().record_response(id, bytes.into()).await {
+        tracing::warn!(%error, "the response to an erasure is not recorded");
+    }
 }
 
 fn selection(key_values: &KeyValues) -> Result<Selection, Failure> {

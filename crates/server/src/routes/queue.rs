@@ -1,5 +1,6 @@
 //! The handlers of the work queue: queues, channels, items, schedules and their reports.
 
+mod batches;
 pub(super) mod bulk;
 pub(super) mod channels;
 mod dependencies;

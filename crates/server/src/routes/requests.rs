@@ -28,7 +28,7 @@ pub(crate) async fn cancel_request(app: Allowed<Nothing>, body: Body<CancelReque
             [Permission::LocksUse, Permission::LimitsUse, Permission::ItemsTake].map(|it| app.scope_of(it).reach());
         Box::new(UndoReach { locks, counters, items })
     });
-    let cancel = command::CancelRequest { request, within };
+    let cancel = command::CancelRequest { within, ..command::CancelRequest::of(request) };
     let undone = app.propose(cancel, Caller { request_id: None, ..caller }).await?;
     Ok(reply::json(&CancelReply { undone }))
 }

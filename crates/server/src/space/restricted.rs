@@ -3,7 +3,7 @@
 use std::{future::pending, sync::Arc};
 
 use willow_core::{
-    Command, Outcome, Refusal,
+    Command, Operation, Outcome, Refusal,
     command::{
         request::Fingerprint,
         targets::{HiddenTargets, Target},
@@ -19,6 +19,7 @@ use crate::{
     caller::{Caller, Receipts},
     convert::refusal,
     reply::Failure,
+    visibility::Restrict,
 };
 
 impl InSpace {
@@ -60,6 +61,14 @@ impl InSpace {
             }
             Ok(outcome)
         })
+    }
+
+    /// Refuses an operation that its caller may not send, without proposing it.
+    pub(crate) async fn authorize<O: Operation + Restrict>(&self, mut operation: O) -> Result<(), Failure> {
+        if !self.scope.is_all() {
+            operation.restrict(&self.visibility().await?)?;
+        }
+        self.principal.check_reserved_keys(&operation.into(), self.space_name())
     }
 
     fn queue_scope(&self, queue: &Selector) -> Option<Arc<QueueScope>> {

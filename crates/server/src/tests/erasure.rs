@@ -47,3 +47,21 @@ async fn an_erasure_needs_one_value_and_its_own_token() {
     assert!(server.post(ERASE, &request).await.problem(ErrorCode::InvalidField).detail.contains("start again"));
     server.post("/v1/spaces/none/erase", &json!({"key_values": {"a": 1}})).await.problem(ErrorCode::SpaceNotFound);
 }
+
+#[tokio::test]
+async fn failure_233_a_retried_erasure_spares_newer_data() {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "q"})).await.ok(201);
+    let add =
+        async |tenant| server.post("/v1/queues/q/items", &json!({"key_values": {"tenant": tenant}})).await.ok(201);
+    let erase = async |id, tenant| complete(&server, json!({"request_id": id, "key_values": {"tenant": tenant}})).await;
+    server.post("/v1/limiter/rules", &json!({"name": "r", "key_values": {"tenant": "acme"}, "limit": 1})).await.ok(201);
+    add("acme").await;
+    let first = erase("1", "acme").await;
+    for tenant in ["acme", "acme", "other"] {
+        add(tenant).await;
+    }
+    assert_eq!(erase("1", "acme").await, first);
+    assert_eq!(erase("1", "other").await["erased"]["items"], 1);
+    assert_eq!(erase("2", "acme").await["erased"]["items"], 2);
+}

@@ -20,6 +20,7 @@ mod harness;
 mod http;
 mod in_use;
 mod isolated;
+mod large_batches;
 mod limits;
 mod locks;
 mod other_values;

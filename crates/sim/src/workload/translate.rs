@@ -210,6 +210,7 @@ pub(super) fn answer(action: &Action, outcome: Outcome) -> Result<Answer, Refuse
         | Outcome::Identity(_)
         | Outcome::App(_)
         | Outcome::Erased(_)
+        | Outcome::Response(_)
         | Outcome::Partition(_) => Answer::Ended,
     })
 }

@@ -1347,7 +1347,7 @@ class Maps(SubClient[R]):
             keep_ms (int): How long the group and its results are kept after its last change, in ms.
             merge (MapMerge): The item that runs after all of them, and reads their results.
             on_failure (OnFailure): What happens if a member is dead-lettered or cancelled.
-            request_id (str): Not needed, because a repeated request adds only what is missing.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/maps", *self._scope, body=request)
 

@@ -33,10 +33,11 @@ use crate::{
     },
     table::{Slot, Table},
     types::{
-        item::{Data, ItemOptions, NewItem, Period, SomeItemOptions},
+        item::{Behind, Data, ItemOptions, NewItem, Period, SomeItemOptions},
         queue_outcome::{Enqueued, How, Outcome},
     },
 };
+pub use in_order::RefusedItems;
 use in_order::enqueue_in_order;
 
 /// Adds items. Each has its own result. If one is refused, the others are still added, unless it has a source.
@@ -72,9 +73,7 @@ impl Enqueue {
 
     /// The same request without the times of its periods. A client may retry it after midnight.
     pub(crate) fn without_times(mut self) -> Self {
-        for item in self.items.iter_mut().filter(|item| item.has_period()) {
-            item.idempotency_key = Some("".into());
-        }
+        self.items.iter_mut().for_each(NewItem::forget_period);
         self
     }
 
@@ -110,6 +109,7 @@ impl NewItem {
             declared: None,
             on_failure: None,
             copy_of: None,
+            behind: Behind::Nothing,
             read_from: None,
         }
     }
@@ -141,6 +141,12 @@ impl NewItem {
         if self.expires_in_ms == Some(0) {
             // Its timer makes it a dead letter. Until then, no consumer may get it.
             self.delay_ms = 1;
+        }
+    }
+
+    pub(super) fn forget_period(&mut self) {
+        if self.has_period() {
+            self.idempotency_key = Some("".into());
         }
     }
 

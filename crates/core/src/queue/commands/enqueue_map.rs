@@ -65,6 +65,15 @@ impl EnqueueMap {
         self.items.iter().chain(self.merge.as_ref().map(|merge| &merge.1))
     }
 
+    /// The same map without what may differ in a retry.
+    pub(crate) fn without_times_and_traces(mut self) -> Self {
+        for item in self.items.iter_mut().chain(self.merge.as_mut().map(|merge| &mut merge.1)) {
+            item.forget_period();
+            item.trace = None;
+        }
+        self
+    }
+
     /// The same map in a partitioned space: its group gets the value that all its items have.
     ///
     /// # Errors

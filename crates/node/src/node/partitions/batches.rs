@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, future::join_all, stream};
 use willow_core::{
-    Command, Operation, Outcome, Refusal, id_of,
+    Command, Feature, Operation, Outcome, Refusal,
+    command::CancelRequest,
+    id_of,
     limiter::Selector,
     partition::{PartitionError, PartitionMap, ValueHash},
     queue::{self, Ack, Dequeue, Enqueue, NewItem, Other, Settle, SettleReply, Settling},
@@ -14,7 +16,7 @@ use willow_model::Id;
 
 use super::{
     locate::hash_of,
-    router::{Call, Executed, Part, Result, Router, is_cancelled, is_paused, is_stale, owner, unexpected},
+    router::{Call, Executed, Part, Result, Router, is_cancelled, is_paused, is_stale, owner, unexpected, whole},
 };
 use crate::{ProposeError, write::receipt::Receipt};
 
@@ -147,6 +149,19 @@ impl Router {
         Ok(hashes)
     }
 
+    /// Lets a retry execute a batch again, because the items of all these values were refused. If that fails, the next retry is replayed,
+    /// and comes here again.
+    pub(super) async fn forget_refusals(&self, call: &Call, values: Vec<ValueHash>) {
+        let is_whole = call.caller.part_of.is_none() && self.has(Feature::AddedGrants);
+        let request = call.request.filter(|id| is_whole && !id.is_unnamed());
+        let Some((request, map)) = request.zip(self.state.known_map()) else { return };
+        let partitions: BTreeMap<_, _> =
+            values.into_iter().map(|hash| map.owner(hash)).map(|it| (it.space, it)).collect();
+        let call = call.with_request(None);
+        let forget = |partition| self.send(whole(partition), &call, CancelRequest::of_refusals(request).into());
+        join_all(partitions.into_values().map(forget)).await;
+    }
+
     /// Sends the parts that are not done yet. All are tried, even if one fails. Those that a cancellation has refused are sent again if
     /// others are done.
     async fn send_parts(
@@ -158,9 +173,9 @@ impl Router {
     ) -> Result<()> {
         if let [(hash, _)] = parts[..]
             && done.is_empty()
-            && let Some((_, whole)) = parts.pop()
+            && let Some((_, only)) = parts.pop()
         {
-            done.insert(hash, self.send(owner(map, hash), call, whole).await?.0);
+            done.insert(hash, self.send(owner(map, hash), call, only).await?.0);
             return Ok(());
         }
         loop {

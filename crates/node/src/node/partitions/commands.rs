@@ -39,7 +39,14 @@ impl Router {
                 Some(map) => self.attempt(&map, call, command, &mut progress).await,
                 None => self.propose(self.home, None, call, command.clone()).await,
             };
-            let Err(error) = attempt else { return attempt };
+            let error = match attempt {
+                Ok(executed) if !executed.0.has_changed() && progress.by_value.len() > 1 => {
+                    Box::pin(self.forget_refusals(call, progress.by_value.into_keys().collect())).await;
+                    return Ok(executed);
+                }
+                Ok(executed) => return Ok(executed),
+                Err(error) => error,
+            };
             if let Err(error) = self.recover(error, &mut retries).await.and_then(|()| call.check_may_retry()) {
                 break error;
             }
@@ -270,8 +277,11 @@ impl Router {
         let own = call.with_request(Some(cancel.request));
         let with_choices =
             |call: Call| [call.part(Part::FirstChoice).request, call.part(Part::OtherChoice).request, call.request];
-        let mut requests = [own.part(Part::Next), own].map(with_choices).concat();
-        requests.push(Some(cancel.request.displaced()));
+        let mut requests = vec![own.request];
+        if !cancel.only_refusals {
+            requests = [own.part(Part::Next), own].map(with_choices).concat();
+            requests.push(Some(cancel.request.displaced()));
+        }
         let mut sending = vec![self.send(self.at_home(), call, cancel.clone().into())];
         for partition in all(map) {
             sending.extend(requests.iter().flatten().map(|request| {

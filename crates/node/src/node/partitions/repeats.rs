@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use willow_core::{
-    Command, Feature, Outcome, ReadOperation as _, Refusal, RequestId, id_of, limits,
+    Command, Feature, Operation as _, Outcome, ReadOperation as _, Refusal, RequestId, id_of, limits,
     partition::{
         Choice, Choose, FindWork, FoundWork, Locate, Location, MappedPartition, PartitionCommand, PartitionError,
         PartitionMap, PartitionOutcome, Route,
     },
-    queue::{self, Delivery, Dequeue, GetChannel},
+    queue::{self, Delivery, Dequeue, GetChannel, Settle, Settled, Settlement, Settling},
 };
 use willow_model::{
     Id,
@@ -170,17 +170,24 @@ impl Router {
     pub(super) async fn repeat_from_home(&self, map: &PartitionMap, call: &Call, command: &Command) -> Executed {
         let dequeue: Option<&Dequeue> = match command {
             Command::Queue(queue::Command::Dequeue(dequeue)) => Some(dequeue),
-            Command::Queue(queue::Command::Settle(queue::Settle { next: Some(next), .. })) => Some(next),
+            Command::Queue(queue::Command::Settle(Settle { next: Some(next), .. })) => Some(next),
             _ => None,
         };
+        let mut gathered = None;
         if let (Some(dequeue), Some(request)) = (dequeue, call.request) {
             let find = FindWork { queue: id_of(&dequeue.queue), requests: vec![request], poll: None };
             let found = self.find_answers(&all(map), &find).await?;
-            if let Some(answer) = self.gather(found, None, (call, dequeue), &[(request, command.clone())]).await? {
-                return Ok(answer);
-            }
+            gathered = self.gather(found, None, (call, dequeue), &[(request, command.clone())]).await?;
         }
-        let (mut outcome, receipt) = self.send(self.at_home(), call, command.clone()).await?;
+        let (mut outcome, receipt) = match gathered {
+            Some(answer) => answer,
+            None => self.send(self.at_home(), call, command.clone()).await?,
+        };
+        if let (Outcome::Queue(queue::Outcome::Settled(reply)), Command::Queue(queue::Command::Settle(settle))) =
+            (&mut outcome, command)
+        {
+            self.renew_again(map, call, settle, &mut reply.results).await?;
+        }
         // A replay shows the channel as it is now, and it has left the home.
         if let (Outcome::Queue(queue::Outcome::Channel(view @ None)), Command::Queue(command)) = (&mut outcome, command)
             && let Some(read) = command.replayed_channel()
@@ -191,6 +198,35 @@ impl Router {
             };
         }
         Ok((outcome, receipt))
+    }
+
+    /// A replay shows leases as they are now, but they have left the home. So they are renewed again where they are, like single ones.
+    async fn renew_again(
+        &self,
+        map: &PartitionMap,
+        call: &Call,
+        settle: &Settle,
+        results: &mut [std::result::Result<Settled, queue::Error>],
+    ) -> Result<()> {
+        let failed = settle.settlements.iter().zip(results).filter(|(_, result)| result.is_err());
+        let (settlements, results): (Vec<_>, Vec<_>) = failed
+            .filter_map(|(it, result)| {
+                let Settling::Extend { lease_ms, .. } = it.how else { return None };
+                let how = Settling::Extend { lease_ms, progress: None };
+                // Other errors are those of the first response.
+                matches!(result, Err(queue::Error::NoSuchItem))
+                    .then_some((Settlement { delivered: it.delivered, how, report: None }, result))
+            })
+            .unzip();
+        if settlements.is_empty() {
+            return Ok(());
+        }
+        let renew = Settle { queue: settle.queue.clone(), settlements, next: None };
+        let (renewed, _) =
+            Box::pin(self.settle(map, &call.with_request(None), &renew, &mut Default::default())).await?;
+        let renewed = Settle::reply(renewed).ok_or_else(unexpected)?.results;
+        results.into_iter().zip(renewed).for_each(|(result, renewed)| *result = renewed);
+        Ok(())
     }
 
     /// Repeats each attempt in the partitions that have recorded it, and joins their items. With `repeats`, only the answer that has

@@ -9,7 +9,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use willow_core::{
-    Command, Feature, Outcome, Read, ReadOperation, ReadReply, Refusal, RequestId, SpaceNumber,
+    Command, Feature, Outcome, PartOf, Read, ReadOperation, ReadReply, Refusal, RequestId, SpaceNumber,
     access::Right,
     changes::ChangePlace,
     command::{OnBehalf, request::Fingerprint, targets::HiddenTargets},
@@ -85,7 +85,7 @@ impl RoutingState {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Call {
     pub(super) request: Option<RequestId>,
-    caller: Caller,
+    pub(super) caller: Caller,
     sender: Option<Sender>,
     pub(super) wait: Arc<WaitState>,
 }
@@ -371,17 +371,18 @@ impl Router {
         self.propose(space, Some(Route { expects, ..Route::default() }), call, command)
     }
 
-    /// Sends one part of a client's command, under an id of its own. A cancellation refuses it, unless the command `has_begun`: that
-    /// of other parts cannot be undone, so the command counts as earlier than the cancellation.
+    /// Sends one part of a client's command, under an id of its own. See [`PartOf`].
     pub(super) async fn send_part(
         &self,
-        (space, expects): Target,
+        target: Target,
         (call, part): (&Call, Part),
         command: Command,
         has_begun: bool,
     ) -> Executed {
-        let part_of = call.request.filter(|id| !has_begun && !id.is_unnamed() && self.has(Feature::AddedGrants));
-        self.propose(space, Some(Route { expects, part_of, ..Route::default() }), &call.part(part), command).await
+        let own = call.request.filter(|id| !id.is_unnamed()).map(|request| PartOf { request, has_begun });
+        // The server may have divided the request before.
+        let whole = call.caller.part_of.map(|it| PartOf { has_begun: it.has_begun || has_begun, ..it }).or(own);
+        self.send(target, &Call { caller: call.caller.in_part(whole), ..call.part(part) }, command).await
     }
 
     /// Sends a command of the node itself.

@@ -50,10 +50,10 @@ async fn enqueue_dependents(app: &InSpace, enqueue: Enqueue, caller: Caller) -> 
             .into_iter()
             .for_each(|after| after.ended = ended.iter().copied().filter(|(id, _)| own.contains(id)).collect());
     }
-    // A command that has added nothing was not recorded, so its request id is still free.
-    let part = if items.len() == answers.len() { 0 } else { SECOND_TRY };
-    let again =
-        app.propose(Enqueue { queue, items }, Caller { overlap: Overlap::Alone, ..caller.part(part, 1) }).await?;
+    // A whole request that has added nothing was not recorded, so its id is still free.
+    let has_begun = items.len() < answers.len();
+    let caller = if has_begun || caller.part_of.is_some() { caller.part(SECOND_TRY, has_begun) } else { caller };
+    let again = app.propose(Enqueue { queue, items }, Caller { overlap: Overlap::Alone, ..caller }).await?;
     answers.iter_mut().filter(|answer| answer.is_err()).zip(again).for_each(|(answer, new)| *answer = new);
     Ok(answers)
 }

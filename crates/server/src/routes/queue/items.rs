@@ -25,6 +25,7 @@ use willow_core::{
 use willow_model::fields;
 use willow_query::{Direction, Missing, OrderBy};
 
+use super::batches::{ACKS_AT_ONCE, Answer, Batch, item_parts, settlement_parts};
 use super::hints::unknown_keys;
 use super::payloads;
 use crate::{
@@ -127,85 +128,30 @@ pub(crate) async fn enqueue_items(
     let new_item =
         |(at, item)| to::new_item(item, now_ms).map_err(|failure| failure.inside(format_args!("items[{at}].")));
     let items = body.value.items.into_iter().enumerate().map(new_item).collect::<Result<Vec<_>, _>>()?;
-    let have_sources: Vec<bool> = items.iter().map(|item| item.source.is_some()).collect();
-    // As in one log entry: if an item of a source is refused, those after it have to wait.
-    let is_stopped = |answers: &[Result<_, Box<Problem>>]| {
-        let is_refused = |answer: &Result<_, Box<Problem>>| {
-            answer.as_ref().is_err_and(|error| error.code != ErrorCode::AlreadyAdded)
+    let parts = item_parts(items);
+    // As in one log entry, one forbidden item refuses all.
+    if parts.len() > 1 {
+        app.authorize(Enqueue { queue: queue.clone(), items: parts.concat() }).await?;
+    }
+    let (mut batch, mut is_stopped) = (Batch::new(&app, &body.caller, parts), false);
+    while let Some((items, caller)) = batch.next_items() {
+        let have_sources: Vec<bool> = items.iter().map(|item| item.source.is_some()).collect();
+        let answers = match is_stopped {
+            true => Ok(items.iter().map(|_| Err(queue::Error::EarlierItemRefused)).collect()),
+            false => super::dependencies::enqueue(&app, Enqueue { queue: queue.clone(), items }, caller).await,
         };
-        answers.iter().zip(&have_sources).any(|(answer, has_source)| *has_source && is_refused(answer))
-    };
-    let parts = parts(items).into_iter().map(|items| (items.len(), Enqueue { queue: queue.clone(), items }));
-    let mut answers = in_parts(
-        &body.caller,
-        parts.collect(),
-        |part, caller| super::dependencies::enqueue(&app, part, caller),
-        is_stopped,
-    )
-    .await?;
+        // As in one log entry: if an item of a source is refused, those after it have to wait.
+        let is_refused = |answer: &Answer<_>| answer.as_ref().is_err_and(|error| error.code != ErrorCode::AlreadyAdded);
+        let answers = batch.add(have_sources.len(), answers)?;
+        is_stopped |= answers.iter().zip(have_sources).any(|(answer, has_source)| has_source && is_refused(answer));
+    }
+    let mut answers = batch.finish().await;
     app.hide_limits(answers.iter_mut().filter_map(|answer| answer.as_mut().err().map(|error| &mut **error))).await?;
     let result = |answer| match answer {
         Ok(done) => EnqueueResult::Added(to::enqueued(&done)),
         Err(error) => EnqueueResult::Refused(ItemError { error }),
     };
     Ok(reply::json(&EnqueueBatchReply { results: answers.into_iter().map(result).collect() }))
-}
-
-/// Processes a batch in parts, so that other callers have their turns in between. Each part comes with the number of
-/// its items. If `is_stopped` says so about the responses, the parts after them are not processed.
-async fn in_parts<T, O, F: Future<Output = Result<Vec<Result<T, queue::Error>>, Failure>>>(
-    caller: &Caller,
-    parts: Vec<(usize, O)>,
-    propose: impl Fn(O, Caller) -> F,
-    is_stopped: impl Fn(&[Result<T, Box<Problem>>]) -> bool,
-) -> Result<Vec<Result<T, Box<Problem>>>, Failure> {
-    let (mut answers, count) = (Vec::new(), parts.len());
-    for (number, (items, part)) in parts.into_iter().enumerate() {
-        if is_stopped(&answers) {
-            let error = || Err(Box::new(refusal::queue_item(queue::Error::EarlierItemRefused)));
-            answers.extend(std::iter::repeat_with(error).take(items));
-            continue;
-        }
-        match propose(part, caller.part(number, count)).await {
-            Ok(done) => {
-                answers.extend(done.into_iter().map(|done| done.map_err(|error| Box::new(refusal::queue_item(error)))));
-            }
-            Err(failure) if number == 0 => return Err(failure),
-            // The parts before it have succeeded. So each item of this part reports the error.
-            Err(Failure(mut error)) => {
-                error.facts.field = error.facts.field.map(|field| in_whole_call(field, answers.len()));
-                answers.extend((0..items).map(|_| Err(error.clone())));
-            }
-        }
-    }
-    Ok(answers)
-}
-
-/// `items[3].key_values` of a part that has `before` items before it, as a field of the whole call.
-fn in_whole_call(field: String, before: usize) -> String {
-    let place = field.strip_prefix("items[").and_then(|rest| rest.split_once(']'));
-    let at = place.and_then(|(at, rest)| Some((at.parse::<usize>().ok()?, rest)));
-    at.map_or_else(|| field.clone(), |(at, rest)| format!("items[{}]{rest}", before + at))
-}
-
-/// The most bytes of items in one log entry, so that other callers have their turns in between.
-const PART_BYTES: usize = 1024 * 1024;
-
-/// Divides a batch. The same items always give the same parts, so that a retried request gets the recorded response for
-/// each.
-pub(super) fn parts(items: Vec<NewItem>) -> Vec<Vec<NewItem>> {
-    let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for item in items {
-        let size = item.data.len() + item.key_values.as_bytes().len();
-        if !part.is_empty() && bytes + size > PART_BYTES {
-            parts.push(std::mem::take(&mut part));
-            bytes = 0;
-        }
-        bytes += size;
-        part.push(item);
-    }
-    parts.push(part);
-    parts
 }
 
 pub(in crate::routes) fn check_batch(items: usize) -> Result<(), Failure> {
@@ -260,14 +206,6 @@ pub(crate) async fn dequeue_items(
     app.make_reply(bytes, move || reply::json(&reply())).await
 }
 
-/// How many items are acknowledged in one log entry, so that other callers have their turns in between.
-const ACKS_AT_ONCE: usize = 250;
-
-/// How many deliveries are settled in one log entry.
-const SETTLED_AT_ONCE: usize = ACKS_AT_ONCE;
-/// Their bytes. Whatever an older node accepts is divided as it does, so that a retry there gets the recorded responses.
-const SETTLED_BYTES: usize = SETTLED_AT_ONCE * limits::HISTORY_OUTPUT_BYTES;
-
 pub(crate) async fn ack_items(
     app: Allowed<ItemsTake>,
     Args(Named(queue)): Args<Named>,
@@ -276,9 +214,11 @@ pub(crate) async fn ack_items(
     check_batch(body.value.items.len())?;
     let delivered = body.value.items.iter().map(|item| to::delivered(item.item, item.lease_token));
     let delivered: Vec<queue::Delivered> = delivered.collect();
-    let parts = delivered.chunks(ACKS_AT_ONCE);
-    let parts = parts.map(|part| (part.len(), Ack { queue: queue.clone(), items: part.to_vec() }));
-    let answers = in_parts(&body.caller, parts.collect(), |part, caller| app.propose(part, caller), |_| false).await?;
+    let mut batch = Batch::new(&app, &body.caller, delivered.chunks(ACKS_AT_ONCE).collect());
+    while let Some((items, caller)) = batch.next_part() {
+        batch.add(items.len(), app.propose(Ack { queue: queue.clone(), items: items.to_vec() }, caller).await)?;
+    }
+    let answers = batch.finish().await;
     let result = |(item, answer): (&queue::Delivered, Result<(), Box<Problem>>)| AckResult {
         item: item.item,
         acked: answer.is_ok(),
@@ -348,21 +288,17 @@ pub(crate) async fn settle_items(
     let settlements = items.into_iter().enumerate().map(|(at, item)| convert::settlement::settlement(item, at));
     let settlements = settlements.collect::<Result<Vec<_>, _>>()?;
     let mut next = next.map(|next| convert::dequeue::next(next, queue.clone())).transpose()?;
-    let parts = settlement_parts(&settlements).into_iter();
-    let (last, mut answers, mut taken) = (parts.len() - 1, Vec::new(), Vec::new());
-    for (number, part) in parts.enumerate() {
-        let next = if number == last { next.take().map(Box::new) } else { None };
-        let settle = Settle { queue: queue.clone(), settlements: part.to_vec(), next };
-        match app.propose(settle, body.caller.part(number, last + 1)).await {
-            Ok(SettleReply { results, next }) => {
-                answers
-                    .extend(results.into_iter().map(|done| done.map_err(|error| Box::new(refusal::queue_item(error)))));
-                taken = next;
-            }
-            Err(failure) if number == 0 => return Err(failure),
-            Err(Failure(error)) => answers.extend(part.iter().map(|_| Err(error.clone()))),
-        }
+    let (mut batch, mut taken) = (Batch::new(&app, &body.caller, settlement_parts(&settlements)), Vec::new());
+    while let Some((part, caller)) = batch.next_part() {
+        let next = next.take_if(|_| batch.is_last()).map(Box::new);
+        let reply = app.propose(Settle { queue: queue.clone(), settlements: part.to_vec(), next }, caller).await;
+        let results = reply.map(|SettleReply { results, next }| {
+            taken = next;
+            results
+        });
+        batch.add(part.len(), results)?;
     }
+    let answers = if taken.is_empty() { batch.finish().await } else { batch.into_answers() };
     let accepted = settlements.iter().zip(&answers).filter(|(_, answer)| answer.is_ok());
     for feedback in accepted.filter_map(|(of, _)| of.report.as_ref()?.feedback.as_ref()) {
         app.metrics.signals.count(feedback.signal);
@@ -376,21 +312,6 @@ pub(crate) async fn settle_items(
     let bytes = taken.iter().map(|delivery| delivery.bytes() + DELIVERY_BYTES).sum();
     let reply = || wire::SettleReply { results, next: taken.into_iter().map(to::delivery).collect() };
     app.make_reply(bytes, move || reply::json(&reply())).await
-}
-
-/// Like [`parts`], for settlements and their results.
-fn settlement_parts(mut rest: &[queue::Settlement]) -> Vec<&[queue::Settlement]> {
-    let mut parts = Vec::new();
-    while !rest.is_empty() {
-        let sums = rest.iter().take(SETTLED_AT_ONCE).scan(0, |sum, it| {
-            *sum += it.bytes();
-            Some(*sum)
-        });
-        let part;
-        (part, rest) = rest.split_at(sums.take_while(|sum| *sum <= SETTLED_BYTES).count().max(1));
-        parts.push(part);
-    }
-    parts
 }
 
 pub(crate) async fn cancel_item(

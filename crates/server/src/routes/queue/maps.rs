@@ -13,12 +13,13 @@ use willow_model::Origin;
 use willow_query::Filter;
 
 use super::{
+    batches::{ItemOrder, answer, item_parts},
     item_groups::{READERS, as_reader, forbidden, shown},
-    items::parts,
 };
 use crate::{
     access::{Allowed, ItemsAdd, Nothing},
-    convert::{self, item as to, refusal},
+    caller::Caller,
+    convert::{self, item as to},
     extract::{Args, Body, Named},
     reply::{self, Failure, HandlerResult},
 };
@@ -63,11 +64,18 @@ pub(crate) async fn enqueue_map(
     };
     let (map, mut answers, mut view) =
         (EnqueueMap { queue, group, items: Vec::new(), first_index, total, merge, within: None }, Vec::new(), None);
-    for items in parts(items) {
-        let part = EnqueueMap { items, first_index: first_index + answers.len() as u32, ..map.clone() };
-        // It can be repeated without a record.
-        let (group, results) = app.propose(part, body.caller.on_the_side()).await?;
-        answers.extend(results.into_iter().map(|result| result.map_err(|error| Box::new(refusal::queue_item(error)))));
+    let (parts, mut order) = (item_parts(items), ItemOrder::default());
+    if parts.len() > 1 {
+        app.authorize(EnqueueMap { items: parts.concat(), ..map.clone() }).await?;
+    }
+    for mut items in parts {
+        order.continue_with(&mut items, &answers);
+        let first_index = first_index + answers.len() as u32;
+        // Each part stands alone, and can also be repeated without a record.
+        let request_id = body.caller.request_id.map(|id| id.part(first_index as usize));
+        let caller = Caller { request_id, ..body.caller.on_the_side() };
+        let (group, results) = app.propose(EnqueueMap { items, first_index, ..map.clone() }, caller).await?;
+        answers.extend(results.into_iter().map(answer));
         view = Some(group);
     }
     app.hide_limits(answers.iter_mut().filter_map(|answer| answer.as_mut().err().map(|error| &mut **error))).await?;

@@ -413,3 +413,14 @@ async fn failure_227_a_rule_that_is_created_during_a_revocation_is_not_reported_
         team.grant(&[]).await;
     }
 }
+
+#[tokio::test]
+async fn failure_230_one_forbidden_item_refuses_a_batch_of_several_entries() {
+    let guarded = shop(false).await;
+    let team = Identity::with(&guarded, &["a"]).await;
+    let items = ["a", "b"].map(|tenant| json!({"key_values": {"tenant": tenant}, "data": "x".repeat(600_000)}));
+    team.post("/v1/queues/q/items/batch", &json!({"items": items})).await.problem(ErrorCode::Forbidden);
+    let map = json!({"key_values": {"tenant": "a"}, "total": 2, "items": items});
+    team.post("/v1/queues/q/maps", &map).await.problem(ErrorCode::Forbidden);
+    assert_eq!(counts(&guarded).await["waiting"], 0);
+}

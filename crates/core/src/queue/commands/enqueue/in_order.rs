@@ -18,7 +18,7 @@ use crate::{
     },
     table::Slot,
     types::{
-        item::{ItemSource, NewItem, Other},
+        item::{Behind, ItemSource, NewItem, Other},
         queue_outcome::{Enqueued, SourceStatus},
     },
 };
@@ -62,6 +62,34 @@ impl Stopped {
     }
 }
 
+/// The refused items of a batch that takes several log entries. They hold back those of later entries as they do within one.
+#[derive(Debug, Default)]
+pub struct RefusedItems(BTreeMap<Box<[u8]>, Behind>);
+
+impl RefusedItems {
+    /// Adds an item of this channel, with its option `in_order`.
+    pub fn add(&mut self, channel: &KeyValues, in_order: Option<bool>) {
+        let behind = match in_order {
+            Some(true) => Behind::StrictOrder,
+            Some(false) => Behind::Nothing,
+            None => Behind::DefaultOrder,
+        };
+        let known = self.0.entry(channel.as_bytes().into()).or_default();
+        *known = behind.max(*known);
+    }
+
+    /// Tells a later item what it must not overtake.
+    pub fn mark(&self, item: &mut NewItem) {
+        let of = |channel: &KeyValues| self.0.get(channel.as_bytes()).copied();
+        let is_refused =
+            |other: &Other| matches!(other, Other::Channel(it) | Other::ChannelIn(_, it) if of(it).is_some());
+        item.behind = match item.dependencies().iter().any(is_refused) {
+            true => Behind::Dependency,
+            false => of(&item.key_values).unwrap_or_default(),
+        };
+    }
+}
+
 /// Adds the items of one call. If one that has a source is refused, those after it are not tried, because the last position
 /// would pass it. If it has an id, its producer can deal with that, so only its channel is held back. Nor may an item get
 /// ahead of a refused one if both are in strict order, or if it waits for the channel of that one.
@@ -80,7 +108,13 @@ pub(super) fn enqueue_in_order(
         let is_strict = item.options.in_order.unwrap_or(is_strict_by_default) && cx.has(Feature::StrictBatches);
         let (source, channel) = (item.source.as_deref().cloned(), (at < last).then(|| item.key_values.clone()));
         let has_id = source.as_ref().map(|source| source.id.is_some());
-        let is_held_back = stopped.holds_back(&item, is_strict, cx);
+        let is_behind = match item.behind {
+            Behind::Nothing => false,
+            Behind::DefaultOrder => is_strict && is_strict_by_default,
+            Behind::StrictOrder => is_strict,
+            Behind::Dependency => true,
+        };
+        let is_held_back = is_behind || stopped.holds_back(&item, is_strict, cx);
         let answer = match source {
             _ if is_held_back => Err(Error::EarlierItemRefused),
             Some(source) => enqueue_from(queues, queue, source, item, limiter, cx),
