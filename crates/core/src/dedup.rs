@@ -176,7 +176,7 @@ impl Dedup {
     /// The parts of a request that have a grant, or only refusals.
     pub(crate) fn parts_of(&self, whole: RequestId) -> Vec<RequestId> {
         let parts = self.parts.range((whole, 0)..=(whole, u64::MAX));
-        parts.map(|(_, part)| *part).take(limits::BATCH_ITEMS).collect()
+        parts.map(|(_, part)| *part).take(2 * limits::BATCH_ITEMS).collect()
     }
 
     /// See [`crate::command::CancelRequest::of_refusals`].
