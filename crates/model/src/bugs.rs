@@ -298,6 +298,8 @@ pub enum Bug {
     IncrementsTakeEachPeriod,
     /// Limiter: an item reserves although it does not fit beside what its own share keeps starting.
     OwnShareBlocksReservation,
+    /// Limiter: an increment that does not fit beside busy shares holds back all who come later.
+    CrowdedOutHoldBlocks,
     /// Lender: waiters that have lost a loan go first for ever, so a stream of them starves all other partitions.
     StarvingWaitersAlwaysFirst,
     /// Limiter: a void loan is not renewed for a starving waiter while that waits for another limit.

@@ -163,6 +163,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::AnsweredWorkerLosesTurn
         | Bug::IncrementsTakeEachPeriod
         | Bug::OwnShareBlocksReservation
+        | Bug::CrowdedOutHoldBlocks
         | Bug::StarvingWaitersAlwaysFirst
         | Bug::ReservedLoanStaysVoid
         | Bug::CopyLosesPosition

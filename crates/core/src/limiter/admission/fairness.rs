@@ -86,11 +86,10 @@ impl Limiter {
         now_ms: u64,
     ) -> Option<(WaiterId, Slot<Waiter>)> {
         let line = bucket.line.as_ref()?;
-        let first = *line.blocked_here.first_key_value()?.1;
+        let first = self.first_beside_shares(&line.blocked_here, bucket, now_ms)?;
         let passes_claims =
-            !for_item && (self.may_wait_for_items(first, bucket) || self.awaits_next_period(first, bucket, now_ms));
-        let waiters = if passes_claims { &line.increments_here } else { &line.blocked_here };
-        waiters.first_key_value().map(|(id, slot)| (*id, *slot))
+            !for_item && (self.may_wait_for_items(first.1, bucket) || self.awaits_next_period(first.1, bucket, now_ms));
+        if passes_claims { self.first_beside_shares(&line.increments_here, bucket, now_ms) } else { Some(first) }
     }
 
     /// Whether a waiter is a claim for which the rest of a calendar period is too little, and so of no use. A loan can grow at any time.
@@ -110,10 +109,15 @@ impl Limiter {
         let Waiter { id, key_values, .. } = self.waiter(slot);
         let Some(line) = bucket.line.as_deref() else { return false };
         let running = if terms.limit.per_ms().is_none() { u128::from(bucket.used_by_items) } else { 0 };
+        let is_behind = || match terms.limit.per_ms() {
+            // Without a window, the time plays no part.
+            None => self.first_beside_shares(&line.blocked_here, bucket, 0).is_some_and(|(first, _)| first < *id),
+            Some(_) => line.blocked_here.range(..id).next().is_some(),
+        };
         !self.has_plain_wait_queues
             && is_of_items(key_values)
             && terms.could_fit(amount)
-            && (line.blocked_here.range(..id).next().is_some()
+            && (is_behind()
                 || !terms.fits(running + self.reserved(bucket, *id), amount)
                 || self.has_share_waiting_for_items(bucket)
                 || self.is_lent_to_increments(bucket.limit, &bucket.values))
@@ -152,7 +156,7 @@ impl Limiter {
         match &bucket.line {
             _ if !terms.denies() => u64::MAX,
             None => terms.headroom(self.unavailable_in(bucket, true, now_ms)),
-            Some(line) if line.blocked_here.is_empty() => {
+            Some(_) if self.first_in_line(bucket, true, now_ms).is_none() => {
                 terms.headroom(self.unavailable_in(bucket, true, now_ms) + self.reserved(bucket, NEWCOMER))
             }
             Some(_) => 0,

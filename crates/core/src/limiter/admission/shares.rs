@@ -17,6 +17,8 @@
 //! **Wait queues.** A waiter that its rule blocks also stands in the wait queue of its share's bucket. This wait queue is never
 //! served. It only says who is the first of this share.
 
+use std::{cell::LazyCell, collections::BTreeMap};
+
 use willow_model::{
     KeyValues,
     bugs::{self, Bug},
@@ -42,6 +44,8 @@ use crate::{
     types::limit::{Lent, Limit},
 };
 
+/// So many increments that do not fit beside the shares are passed in a wait queue.
+const PASSED_MAX: usize = 64;
 /// Waiters of a share that are looked at to find one that fits its guarantee.
 const LOOKED_AT: usize = 16;
 
@@ -196,6 +200,38 @@ impl Limiter {
         Some(ShareInUse { limit: applied.limit, guarantee, used: self.used(applied), line })
     }
 
+    /// The oldest of these waiters of a bucket, without increments that are [crowded out](Limiter::is_crowded_out). Those keep their
+    /// positions, but hold nobody back until the shares use less.
+    pub(super) fn first_beside_shares(
+        &self,
+        waiters: &BTreeMap<WaiterId, Slot<Waiter>>,
+        bucket: &Bucket,
+        now_ms: u64,
+    ) -> Option<First> {
+        let mut waiters = waiters.iter().map(|(id, slot)| (*id, *slot));
+        if self.has_plain_wait_queues || !self.rule_set.has_any_shares() || bugs::is_on(Bug::CrowdedOutHoldBlocks) {
+            return waiters.next();
+        }
+        let terms = self.rule_set.terms(bucket.limit);
+        let beside_shares = LazyCell::new(|| {
+            let shares = self.share_buckets(bucket).filter_map(|it| self.share_in_use(self.buckets.get(it), now_ms));
+            terms.headroom(shares.map(|share| u128::from(share.guarantee - share.rest())).sum())
+        });
+        let is_crowded_out = |slot: Slot<Waiter>| {
+            let (waiter, wanted) = (self.waiter(slot), self.wanted(slot, bucket.limit));
+            let guarantee = match waiter.lines.as_ref().and_then(|lines| lines.share) {
+                Some(LimitRef::Override(share)) => self.rule_set.override_(share).guarantee,
+                _ => None,
+            };
+            wanted > guarantee.unwrap_or(0)
+                && !is_of_items(&waiter.key_values)
+                && terms.denies()
+                && terms.could_fit(wanted)
+                && wanted > *beside_shares
+        };
+        waiters.enumerate().find(|(at, (_, slot))| *at == PASSED_MAX || !is_crowded_out(*slot)).map(|(_, first)| first)
+    }
+
     /// The oldest in the wait queue of a bucket who is entitled.
     pub(in crate::limiter) fn first_entitled(&self, bucket: &Bucket, now_ms: u64) -> Option<First> {
         self.all_entitled(bucket, now_ms).min()
@@ -308,7 +344,6 @@ impl Limiter {
         let terms = self.rule_set.terms(limit);
         let around = self.buckets.find(limit, values).map(|around| self.buckets.get(around));
         let used = self.used_at(limit, values, now_ms);
-        let line = around.and_then(|around| around.line.as_deref());
         let share = self.share_in_use(bucket, now_ms);
         let reserved = around.map_or(0, |around| match &share {
             Some(share) => self.reserved_beside_share(around, NEWCOMER, share, terms.headroom(used)),
@@ -317,7 +352,7 @@ impl Limiter {
         let headroom = terms.headroom(used + reserved);
         match (around, share) {
             _ if !terms.denies() => u64::MAX,
-            _ if line.is_none_or(|line| line.blocked_here.is_empty()) => headroom,
+            _ if around.is_none_or(|around| self.first_in_line(around, true, now_ms).is_none()) => headroom,
             (Some(around), Some(share))
                 if self.first_of(&share).is_none() && self.first_entitled(around, now_ms).is_none() =>
             {
@@ -359,17 +394,18 @@ impl Limiter {
         }
     }
 
-    /// A waiter whose share is used up now is no longer entitled. Then the wait queue may go on with another waiter.
+    /// A waiter whose share is used up now is no longer entitled, and a large increment may be crowded out. Then the wait queue may go on
+    /// with another waiter.
     pub(in crate::limiter) fn serve_again_if_share_is_used(&mut self, counter: Slot<Counter>) {
         if !self.rule_set.has_any_shares() {
             return;
         }
         let buckets = self.counters.buckets_of(counter);
-        let has_waiters = |bucket: &&Slot<Bucket>| {
-            let of = self.buckets.get(**bucket);
-            self.rule_set.is_share(of.limit) && of.line.as_ref().is_some_and(|line| !line.blocked_here.is_empty())
-        };
-        if buckets.iter().any(|bucket| has_waiters(&bucket)) {
+        let all = || buckets.iter().map(|bucket| self.buckets.get(*bucket));
+        let has_increments = !self.has_plain_wait_queues
+            && all().filter_map(|it| it.line.as_ref()).any(|it| !it.increments_here.is_empty());
+        let has_waiters = |share: &Bucket| share.line.as_ref().is_some_and(|line| !line.blocked_here.is_empty());
+        if all().any(|it| self.rule_set.is_share(it.limit) && (has_increments || has_waiters(it))) {
             let with_line: Vec<_> = buckets.iter().copied().filter(|bucket| self.buckets.has_line(*bucket)).collect();
             with_line.into_iter().for_each(|bucket| self.mark_due(bucket));
         }

@@ -25,7 +25,8 @@
 //! ([`Line::can_never_fit`](crate::limiter::state::bucket::Line)), and is tried again when the limit changes.
 //!
 //! If a limit has shares, those whose share is within its guarantee go first ([`super::shares`]). Then every waiter is served in
-//! the end who fits beside all guarantees. Who wants more may have to wait as long as others use what is guaranteed to them.
+//! the end who fits beside all guarantees. Who wants more may have to wait as long as others use what is guaranteed to them,
+//! and is passed meanwhile.
 //!
 //! Claims of the queue wait in the same wait queues ([`super::claim`]), where increments may pass them ([`Limiter::first_in_line`]).
 

@@ -192,14 +192,15 @@ fn an_item_that_never_fits_beside_a_busy_share_holds_no_other_back() {
     }
 }
 
+fn of_kind(kind: &str) -> Dequeue {
+    let query = worker(&format!("kind = {kind:?}"), Order::Priority).query;
+    Dequeue { query, ..worker_of("own", &Order::Priority) }
+}
+
 /// What starts under a limit of 10 after an owner, which uses 1 of its guarantee of 2, has added an item of this weight.
 fn starts_beside_item_of_owner(weight: u32) -> Vec<String> {
     let mut bench = limited_to(10);
     add_share_of(&mut bench, "team=owner", 2);
-    let of_kind = |kind: &str| Dequeue {
-        query: worker(&format!("kind = {kind:?}"), Order::Priority).query,
-        ..worker_of("own", &Order::Priority)
-    };
     let add = |bench: &mut Bench, team: &str, kind: &str, weight| {
         bench.enqueue(with(item(&format!("pool=db team={team} kind={kind}"), kind), |it| it.weight = Some(weight)))
     };
@@ -224,6 +225,43 @@ fn failure_188_an_item_that_never_fits_beside_its_own_share_holds_no_borrower_ba
     let starts = starts_beside_item_of_owner(10);
     bugs::switch(None);
     assert_eq!(starts, [""; 0]);
+}
+
+/// The items and the number of holds that pass a waiting hold of this amount. The owner fills its guarantee before or after they come.
+fn served_behind_hold(amount: u64, is_owner_first: bool) -> (Vec<String>, usize) {
+    let mut bench = limited_to(10);
+    add_share_of(&mut bench, "team=owner", 2);
+    let start = |bench: &mut Bench, team: &str, kind: &str| {
+        bench.enqueue(item(&format!("pool=db team={team} kind={kind}"), kind));
+        assert_eq!(bench.take(of_kind(kind)).len(), 1);
+    };
+    start(&mut bench, "owner", "own");
+    (0..2).for_each(|_| start(&mut bench, "other", "long"));
+    if is_owner_first {
+        start(&mut bench, "owner", "own");
+    }
+    bench.enqueue(item("pool=db team=other kind=small", "small"));
+    let mut replies: Vec<_> = [amount, 1].map(|amount| bench.apply(Increment { amount, ..waiting_increment() })).into();
+    replies.push(bench.apply(of_kind("small")));
+    if !is_owner_first {
+        start(&mut bench, "owner", "own");
+    }
+    replies.extend(bench.logged.take_resolved().into_iter().map(|(_, reply)| reply));
+    check_replay_and_restore(&mut bench.logged, 1);
+    let holds = replies.iter().filter(|reply| matches!(reply, Ok(Outcome::Limit(_)))).count();
+    let items = replies.into_iter().filter(|reply| matches!(reply, Ok(Outcome::Queue(_)))).flat_map(deliveries_of);
+    (items.map(|delivery| data(&delivery).to_owned()).collect(), holds)
+}
+
+#[test]
+fn failure_234_a_hold_that_does_not_fit_beside_a_busy_share_holds_nobody_back() {
+    for is_owner_first in [true, false] {
+        assert_eq!(served_behind_hold(9, is_owner_first), (vec!["small".to_owned()], 1));
+        assert_eq!(served_behind_hold(8, is_owner_first), (vec![], 0), "it fits beside the share, and keeps its turn");
+    }
+    bugs::switch(Some(Bug::CrowdedOutHoldBlocks));
+    assert_eq!(served_behind_hold(9, true), (vec![], 0));
+    bugs::switch(None);
 }
 
 #[test]
