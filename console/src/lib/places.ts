@@ -63,7 +63,8 @@ function restore(main: HTMLElement, { top, link }: Place): () => void {
     scrollTo(0, found ? scrollY + found.getBoundingClientRect().top - link.offset : top)
     held = { top: scrollY, height: main.offsetHeight }
   }
-  const sizes = new ResizeObserver(hold)
+  // Rows can also move, or be replaced, while the screen keeps its height.
+  const [sizes, contents] = [new ResizeObserver(hold), new MutationObserver(hold)]
   const timers = [
     setTimeout(() => {
       needsLink = false
@@ -75,6 +76,7 @@ function restore(main: HTMLElement, { top, link }: Place): () => void {
   const listeners = new AbortController()
   function end() {
     sizes.disconnect()
+    contents.disconnect()
     listeners.abort()
     timers.forEach(clearTimeout)
   }
@@ -83,6 +85,7 @@ function restore(main: HTMLElement, { top, link }: Place): () => void {
   // A scroll bar or a screen reader scrolls without those events.
   addEventListener('scroll', () => held?.height === main.offsetHeight && held.top !== scrollY && end(), options)
   sizes.observe(main)
+  contents.observe(main, { subtree: true, childList: true, characterData: true, attributes: true })
   return end
 }
 
