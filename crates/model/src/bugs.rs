@@ -300,6 +300,8 @@ pub enum Bug {
     OwnShareBlocksReservation,
     /// Limiter: an increment that does not fit beside busy shares holds back all who come later.
     CrowdedOutHoldBlocks,
+    /// Limiter: a request within a guarantee is not found behind 16 larger ones of its share.
+    ShareHiddenByLargeWaiters,
     /// Lender: waiters that have lost a loan go first for ever, so a stream of them starves all other partitions.
     StarvingWaitersAlwaysFirst,
     /// Limiter: a void loan is not renewed for a starving waiter while that waits for another limit.

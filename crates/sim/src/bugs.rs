@@ -164,6 +164,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::IncrementsTakeEachPeriod
         | Bug::OwnShareBlocksReservation
         | Bug::CrowdedOutHoldBlocks
+        | Bug::ShareHiddenByLargeWaiters
         | Bug::StarvingWaitersAlwaysFirst
         | Bug::ReservedLoanStaysVoid
         | Bug::CopyLosesPosition

@@ -1,5 +1,6 @@
 //! The rows that the Limiter stores, and the usage of buckets and windows.
 
+mod amounts_by_age;
 pub(super) mod bucket;
 pub(crate) mod calendar;
 pub(super) mod counters;

@@ -19,6 +19,7 @@ mod history;
 pub(crate) mod in_steps;
 pub(crate) mod invariants_model;
 mod lapsed_reservations;
+mod large_holds;
 mod long_jobs;
 mod lookups;
 mod many_costs;

@@ -263,7 +263,7 @@ impl Limiter {
             let line = self.line(bucket);
             line.blocked_elsewhere.remove(&id);
             line.yielding.remove(&id);
-            line.blocked_here.insert(id, slot);
+            self.block_in(bucket, slot);
         }
         self.ready_claims.push(id);
     }

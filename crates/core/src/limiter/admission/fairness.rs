@@ -7,7 +7,7 @@ use crate::{
     limiter::{
         Limiter,
         state::{
-            bucket::{Bucket, Line, pairs, values_of},
+            bucket::{Among, Bucket, Line, pairs, values_of},
             rows::{LimitRef, LineRow, Waiter, is_of_items},
             target::{AppliedLimit, Target},
         },
@@ -50,12 +50,14 @@ pub(in crate::limiter) struct Requester {
     pub(in crate::limiter) share: Option<LimitRef>,
     /// See [`crate::limiter::LoanTerms::protected`].
     pub(in crate::limiter) protected: Option<u64>,
+    /// The time, which matters only for an increment.
+    pub(in crate::limiter) now_ms: u64,
 }
 
 impl Requester {
     /// An item that passes no reservation of an older waiter.
     pub(in crate::limiter) const fn item(age: WaiterId) -> Self {
-        Self { age, increment: None, share: None, protected: None }
+        Self { age, increment: None, share: None, protected: None, now_ms: 0 }
     }
 }
 
@@ -70,7 +72,7 @@ impl Limiter {
         let increment = (!is_of_items(&target.key_values)).then_some(applied.requested);
         self.reserved_against(
             (line, bucket.limit),
-            Requester { age, increment, share, protected: self.protected_in(bucket) },
+            Requester { age, increment, share, protected: self.protected_in(bucket), now_ms: target.now_ms },
         )
     }
 
@@ -85,11 +87,10 @@ impl Limiter {
         for_item: bool,
         now_ms: u64,
     ) -> Option<(WaiterId, Slot<Waiter>)> {
-        let line = bucket.line.as_ref()?;
-        let first = self.first_beside_shares(&line.blocked_here, bucket, now_ms)?;
-        let passes_claims =
-            !for_item && (self.may_wait_for_items(first.1, bucket) || self.awaits_next_period(first.1, bucket, now_ms));
-        if passes_claims { self.first_beside_shares(&line.increments_here, bucket, now_ms) } else { Some(first) }
+        let first = self.first_beside_shares(bucket, Among::All, now_ms)?;
+        let passes_claims = !for_item
+            && (self.may_wait_for_items(first.1, bucket, now_ms) || self.awaits_next_period(first.1, bucket, now_ms));
+        if passes_claims { self.first_beside_shares(bucket, Among::Increments, now_ms) } else { Some(first) }
     }
 
     /// Whether a waiter is a claim for which the rest of a calendar period is too little, and so of no use. A loan can grow at any time.
@@ -104,17 +105,13 @@ impl Limiter {
 
     /// Whether a waiter is a claim that would not get the capacity of this bucket even without increments: items in flight use it, or it
     /// goes to older waiters, which may wait for such an item under other limits.
-    pub(super) fn may_wait_for_items(&self, slot: Slot<Waiter>, bucket: &Bucket) -> bool {
+    pub(super) fn may_wait_for_items(&self, slot: Slot<Waiter>, bucket: &Bucket, now_ms: u64) -> bool {
         let (terms, amount) = (self.rule_set.terms(bucket.limit), self.wanted(slot, bucket.limit));
         let Waiter { id, key_values, .. } = self.waiter(slot);
-        let Some(line) = bucket.line.as_deref() else { return false };
         let running = if terms.limit.per_ms().is_none() { u128::from(bucket.used_by_items) } else { 0 };
-        let is_behind = || match terms.limit.per_ms() {
-            // Without a window, the time plays no part.
-            None => self.first_beside_shares(&line.blocked_here, bucket, 0).is_some_and(|(first, _)| first < *id),
-            Some(_) => line.blocked_here.range(..id).next().is_some(),
-        };
+        let is_behind = || self.first_beside_shares(bucket, Among::All, now_ms).is_some_and(|(first, _)| first < *id);
         !self.has_plain_wait_queues
+            && bucket.line.is_some()
             && is_of_items(key_values)
             && terms.could_fit(amount)
             && (is_behind()
@@ -124,7 +121,7 @@ impl Limiter {
     }
 
     /// The same for the bucket that blocks it. Under a global limit, only the lender can rule that out.
-    fn is_blocked_by_items(&self, id: WaiterId, protected: Option<u64>) -> bool {
+    fn is_blocked_by_items(&self, id: WaiterId, protected: Option<u64>, now_ms: u64) -> bool {
         let Some(slot) = self.waiters.slot(&id) else { return false };
         let Some(bucket) = self.blocking_bucket(self.waiter(slot)) else { return false };
         let is_unknown = !self.has_plain_wait_queues
@@ -132,7 +129,7 @@ impl Limiter {
             && self.is_global(bucket.limit)
             && self.rule_set.terms(bucket.limit).limit.per_ms().is_none();
         let is_protected = protected.is_some() && protected == self.waiter(slot).starves_since_ms;
-        !is_protected && (is_unknown || self.may_wait_for_items(slot, bucket))
+        !is_protected && (is_unknown || self.may_wait_for_items(slot, bucket, now_ms))
     }
 
     pub(super) fn blocking_bucket(&self, waiter: &Waiter) -> Option<&Bucket> {
@@ -178,8 +175,9 @@ impl Limiter {
         bucket: &Bucket,
         (age, amount): (WaiterId, u64),
         protected: Option<u64>,
+        now_ms: u64,
     ) -> u128 {
-        let request = Requester { age, increment: Some(amount), share: None, protected };
+        let request = Requester { age, increment: Some(amount), share: None, protected, now_ms };
         bucket.line.as_deref().map_or(0, |line| self.reserved_against((line, bucket.limit), request).amount)
     }
 
@@ -204,7 +202,7 @@ impl Limiter {
     /// An increment passes claims as it does in [`Limiter::first_in_line`]. Under a window that is short, or on which the claim
     /// [insists](super::starving), it gets just enough to go on, because a claim that waits for a window loses its other positions.
     fn reserved_for_waiters(&self, (line, limit): (&Line, LimitRef), request: Requester) -> Reserved {
-        let Requester { age, increment, share, protected } = request;
+        let Requester { age, increment, share, protected, now_ms } = request;
         let overtook = line.row.and_then(|row| self.lines.get(row)).map_or(&[][..], |row| &row.overtook);
         let (amount, waiters) = line.kept.kept_from(age);
         let mut reserved = Reserved { amount, waiters };
@@ -231,7 +229,7 @@ impl Limiter {
             if share.is_some_and(|share| !self.belongs_to(*id, share)) {
                 continue;
             }
-            if increment.is_none() || !self.is_blocked_by_items(*id, protected) {
+            if increment.is_none() || !self.is_blocked_by_items(*id, protected, now_ms) {
                 reserved.add(*amount);
                 continue;
             }

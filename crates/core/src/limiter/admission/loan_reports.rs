@@ -17,7 +17,7 @@ use crate::{
     limiter::{
         BucketId, Limiter,
         state::{
-            bucket::Bucket,
+            bucket::{Among, Bucket},
             rows::{Waiter, WaiterKind, is_of_items},
         },
     },
@@ -195,7 +195,7 @@ impl Limiter {
             used_by_items: local.filter(|_| !has_window).map_or(0, |bucket| bucket.used_by_items),
             is_need_of_item: has_details && need.is_some_and(|(_, for_item)| for_item),
             increment_need: local
-                .and_then(|it| self.increment_need(it, None))
+                .and_then(|it| self.increment_need(it, None, now_ms))
                 .or_else(|| requested.filter(|_| has_details))
                 .unwrap_or(0),
             terms,
@@ -231,7 +231,8 @@ impl Limiter {
             };
             let is_global = self.is_global(*limit);
             let bucket = self.buckets.get(slot);
-            let is_held_back = || self.protected_in(bucket).is_some() && self.increment_need(bucket, None).is_some();
+            let is_held_back =
+                || self.protected_in(bucket).is_some() && self.increment_need(bucket, None, now_ms).is_some();
             let is_needed = || self.loan_needed(slot, now_ms, &mut |_| true).is_some();
             if is_global && (is_needed() || is_held_back() || self.starves_without_loan(bucket, now_ms)) {
                 short.push(self.global_bucket(*limit, values));
@@ -253,7 +254,7 @@ impl Limiter {
         let passing = || {
             let headroom = self.rule_set.terms(bucket.limit).headroom(self.unavailable_in(bucket, false, now_ms));
             let passes = self.first_in_line(bucket, false, now_ms).is_some_and(|first| !is_item(first));
-            self.increment_need(bucket, self.protected_in(bucket)).filter(|need| passes && *need > headroom)
+            self.increment_need(bucket, self.protected_in(bucket), now_ms).filter(|need| passes && *need > headroom)
         };
         let first = self.need_of_first(bucket, for_item, now_ms, has_worker);
         first.map(|need| (need, for_item)).or_else(|| Some((passing()?, false)))
@@ -282,11 +283,11 @@ impl Limiter {
             && !bugs::is_on(Bug::ReservedLoanStaysVoid)
     }
 
-    fn increment_need(&self, bucket: &Bucket, protected: Option<u64>) -> Option<u64> {
-        let line = bucket.line.as_deref()?;
-        let (age, amount) =
-            line.increments_here.first_key_value().map(|(age, it)| (*age, self.wanted(*it, bucket.limit)))?;
-        let need = amount.saturating_add(clamp(self.reserved_against_increment(bucket, (age, amount), protected)));
+    fn increment_need(&self, bucket: &Bucket, protected: Option<u64>, now_ms: u64) -> Option<u64> {
+        let (age, slot) = self.first_beside_shares(bucket, Among::Increments, now_ms)?;
+        let amount = self.wanted(slot, bucket.limit);
+        let need =
+            amount.saturating_add(clamp(self.reserved_against_increment(bucket, (age, amount), protected, now_ms)));
         self.rule_set.terms(bucket.limit).could_fit(need).then_some(need)
     }
 
@@ -336,7 +337,7 @@ impl Limiter {
             let is_next = self.first_in_line(blocking, true, now_ms) == Some((*id, slot))
                 && self.rule_set.terms(blocking.limit).could_fit(need)
                 && (!is_item || has_worker(BlockedWork::Claim(*id)));
-            let waits_for_own_items = is_local && self.may_wait_for_items(slot, blocking);
+            let waits_for_own_items = is_local && self.may_wait_for_items(slot, blocking, now_ms);
             let blocked_by =
                 (blocking.limit != bucket.limit).then(|| self.usage_id(blocking.limit, &blocking.values, now_ms));
             is_next.then(|| Starving {

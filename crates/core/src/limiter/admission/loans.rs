@@ -191,7 +191,8 @@ impl Limiter {
         let request = self.loan_requests.by_key(bucket).filter(|request| request.until_ms > now_ms)?;
         let limit = self.limit_of(bucket)?;
         let local = self.buckets.find(limit, &bucket.values).map(|slot| self.buckets.get(slot));
-        let reserved = local.map_or(0, |it| self.reserved_against_increment(it, (NEWCOMER, request.amount), protected));
+        let reserved =
+            local.map_or(0, |it| self.reserved_against_increment(it, (NEWCOMER, request.amount), protected, now_ms));
         let need = u128::from(request.amount) + reserved;
         let used = self.begun(limit, &bucket.values, now_ms)?;
         let usable = self.usable_loan(bucket, false, NEWCOMER);

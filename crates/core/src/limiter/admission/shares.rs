@@ -17,8 +17,6 @@
 //! **Wait queues.** A waiter that its rule blocks also stands in the wait queue of its share's bucket. This wait queue is never
 //! served. It only says who is the first of this share.
 
-use std::{cell::LazyCell, collections::BTreeMap};
-
 use willow_model::{
     KeyValues,
     bugs::{self, Bug},
@@ -34,7 +32,7 @@ use crate::{
     limiter::{
         BucketId, Demand, Error, Limiter,
         state::{
-            bucket::{Bucket, Line, bucket_of, pairs, values_around, values_of, values_within},
+            bucket::{Among, Bucket, Line, UpTo, bucket_of, pairs, values_around, values_of, values_within},
             rows::{Counter, LimitRef, Override, Rule, Waiter, is_for_waiting, is_of_items},
             target::{AppliedLimit, Target},
         },
@@ -44,9 +42,7 @@ use crate::{
     types::limit::{Lent, Limit},
 };
 
-/// So many increments that do not fit beside the shares are passed in a wait queue.
-const PASSED_MAX: usize = 64;
-/// Waiters of a share that are looked at to find one that fits its guarantee.
+/// Before log version 23: the waiters of a share that are looked at to find one that fits its guarantee.
 const LOOKED_AT: usize = 16;
 
 /// The first in the wait queue of a share.
@@ -65,6 +61,11 @@ impl ShareInUse<'_> {
     /// What is left of the guarantee.
     pub(in crate::limiter) fn rest(&self) -> u64 {
         u64::try_from(self.used).map_or(0, |used| self.guarantee.saturating_sub(used))
+    }
+
+    /// What is used of the guarantee.
+    fn kept(&self) -> u128 {
+        self.used.min(self.guarantee.into())
     }
 }
 
@@ -200,36 +201,22 @@ impl Limiter {
         Some(ShareInUse { limit: applied.limit, guarantee, used: self.used(applied), line })
     }
 
-    /// The oldest of these waiters of a bucket, without increments that are [crowded out](Limiter::is_crowded_out). Those keep their
-    /// positions, but hold nobody back until the shares use less.
-    pub(super) fn first_beside_shares(
-        &self,
-        waiters: &BTreeMap<WaiterId, Slot<Waiter>>,
-        bucket: &Bucket,
-        now_ms: u64,
-    ) -> Option<First> {
-        let mut waiters = waiters.iter().map(|(id, slot)| (*id, *slot));
-        if self.has_plain_wait_queues || !self.rule_set.has_any_shares() || bugs::is_on(Bug::CrowdedOutHoldBlocks) {
-            return waiters.next();
+    /// The oldest that a bucket blocks, or its oldest increment, without increments that are [crowded out](Limiter::is_crowded_out). Those
+    /// keep their positions, but hold nobody back until the shares use less.
+    pub(super) fn first_beside_shares(&self, bucket: &Bucket, among: Among, now_ms: u64) -> Option<First> {
+        let claims = if among == Among::All { u64::MAX } else { 0 };
+        let line = bucket.line.as_deref()?;
+        let (first, terms) =
+            (line.first_up_to(UpTo { claims, increments: u64::MAX })?, self.rule_set.terms(bucket.limit));
+        let has_shares = matches!(bucket.limit, LimitRef::Rule(rule) if self.rule_set.has_shares(rule));
+        let may_pass = has_shares && terms.denies() && !is_of_items(&self.waiter(first.1).key_values);
+        if !may_pass || self.has_plain_wait_queues || bugs::is_on(Bug::CrowdedOutHoldBlocks) {
+            return Some(first);
         }
-        let terms = self.rule_set.terms(bucket.limit);
-        let beside_shares = LazyCell::new(|| {
-            let shares = self.share_buckets(bucket).filter_map(|it| self.share_in_use(self.buckets.get(it), now_ms));
-            terms.headroom(shares.map(|share| u128::from(share.guarantee - share.rest())).sum())
-        });
-        let is_crowded_out = |slot: Slot<Waiter>| {
-            let (waiter, wanted) = (self.waiter(slot), self.wanted(slot, bucket.limit));
-            let guarantee = match waiter.lines.as_ref().and_then(|lines| lines.share) {
-                Some(LimitRef::Override(share)) => self.rule_set.override_(share).guarantee,
-                _ => None,
-            };
-            wanted > guarantee.unwrap_or(0)
-                && !is_of_items(&waiter.key_values)
-                && terms.denies()
-                && terms.could_fit(wanted)
-                && wanted > *beside_shares
-        };
-        waiters.enumerate().find(|(at, (_, slot))| *at == PASSED_MAX || !is_crowded_out(*slot)).map(|(_, first)| first)
+        let shares = || self.shares_in_use(bucket, now_ms);
+        let beside = line.first_up_to(UpTo { claims, increments: terms.headroom(shares().map(|it| it.kept()).sum()) });
+        let within_guarantee = |it: ShareInUse<'_>| it.line?.first_up_to(UpTo { claims: 0, increments: it.guarantee });
+        shares().filter_map(within_guarantee).chain(beside).min()
     }
 
     /// The oldest in the wait queue of a bucket who is entitled.
@@ -274,7 +261,11 @@ impl Limiter {
 
     /// The first in the wait queue of a share that its guarantee could ever serve.
     fn first_of(&self, share: &ShareInUse<'_>) -> Option<First> {
-        let first = share.line.into_iter().flat_map(|line| &line.blocked_here).take(LOOKED_AT);
+        let line = share.line?;
+        if !self.has_plain_wait_queues && !bugs::is_on(Bug::ShareHiddenByLargeWaiters) {
+            return line.first_up_to(UpTo { claims: share.guarantee, increments: share.guarantee });
+        }
+        let first = line.blocked_here.iter().take(LOOKED_AT);
         first.map(|(id, slot)| (*id, *slot)).find(|(_, slot)| self.wanted(*slot, share.limit) <= share.guarantee)
     }
 
@@ -287,6 +278,10 @@ impl Limiter {
             used: self.used_in(bucket, now_ms),
             line: bucket.line.as_deref(),
         })
+    }
+
+    fn shares_in_use(&self, bucket: &Bucket, now_ms: u64) -> impl Iterator<Item = ShareInUse<'_>> {
+        self.share_buckets(bucket).filter_map(move |share| self.share_in_use(self.buckets.get(share), now_ms))
     }
 
     /// The buckets of the shares of this bucket, as far as they exist.
@@ -402,8 +397,8 @@ impl Limiter {
         }
         let buckets = self.counters.buckets_of(counter);
         let all = || buckets.iter().map(|bucket| self.buckets.get(*bucket));
-        let has_increments = !self.has_plain_wait_queues
-            && all().filter_map(|it| it.line.as_ref()).any(|it| !it.increments_here.is_empty());
+        let has_increments =
+            !self.has_plain_wait_queues && all().filter_map(|it| it.line.as_ref()).any(|it| it.blocks_increments());
         let has_waiters = |share: &Bucket| share.line.as_ref().is_some_and(|line| !line.blocked_here.is_empty());
         if all().any(|it| self.rule_set.is_share(it.limit) && (has_increments || has_waiters(it))) {
             let with_line: Vec<_> = buckets.iter().copied().filter(|bucket| self.buckets.has_line(*bucket)).collect();
@@ -493,14 +488,13 @@ impl Limiter {
             let Some(bucket) = applied.bucket else { return false };
             self.spend_on_shares(bucket, cx);
             let own = self.share_of(&target, applied.limit).map(|share| share.limit);
-            let shares = self.share_buckets(self.buckets.get(bucket));
-            let shares = shares.filter_map(|share| self.share_in_use(self.buckets.get(share), cx.now_ms));
-            let kept = shares
+            let kept = self
+                .shares_in_use(self.buckets.get(bucket), cx.now_ms)
                 .filter(|share| {
                     Some(share.limit) != own
                         || applied.requested > share.guarantee && !bugs::is_on(Bug::OwnShareBlocksReservation)
                 })
-                .map(|share| u128::from(share.guarantee - share.rest()))
+                .map(|share| share.kept())
                 .sum();
             kept > 0
                 && self.rule_set.terms(applied.limit).denies()

@@ -230,11 +230,10 @@ impl Limiter {
         }
     }
 
-    fn block_in(&mut self, bucket: Slot<Bucket>, slot: Slot<Waiter>) {
-        let (id, is_increment) = (self.waiter(slot).id, !is_of_items(&self.waiter(slot).key_values));
-        let line = self.line(bucket);
-        line.blocked_here.insert(id, slot);
-        line.increments_here.extend(is_increment.then_some((id, slot)));
+    pub(super) fn block_in(&mut self, bucket: Slot<Bucket>, slot: Slot<Waiter>) {
+        let (id, is_for_item) = (self.waiter(slot).id, is_of_items(&self.waiter(slot).key_values));
+        let amount = self.wanted(slot, self.buckets.get(bucket).limit);
+        self.line(bucket).block(id, slot, amount, is_for_item);
     }
 
     /// The bucket of a limit that applies, created if there is none.
@@ -262,8 +261,7 @@ impl Limiter {
         for limit in lines.limits().chain(lines.share) {
             let bucket = self.bucket_of_limit(limit, &key_values);
             let line = self.line(bucket);
-            line.blocked_here.remove(&id);
-            line.increments_here.remove(&id);
+            line.unblock(id);
             line.blocked_elsewhere.remove(&id);
             line.yielding.remove(&id);
             line.can_never_fit.remove(&id);
@@ -363,6 +361,7 @@ impl Limiter {
             increment: (!is_of_items(&waiter.key_values)).then_some(amount),
             share,
             protected: self.protected_in(bucket),
+            now_ms,
         };
         let taken = self.unavailable_in(bucket, request.increment.is_none(), now_ms)
             + self.reserved_against((line, bucket.limit), request).amount;

@@ -13,7 +13,10 @@ use foldhash::quality::FixedState;
 use willow_model::{KeyValues, Origin, encoding::ENCODED_ANY, reserved::QUEUE_NAME};
 use willow_query::NumbersByHash;
 
-use super::rows::{BucketKey, LimitRef, LineRow, Rule, Waiter};
+use super::{
+    amounts_by_age::AmountsByAge,
+    rows::{BucketKey, LimitRef, LineRow, Rule, Waiter},
+};
 use crate::{
     WaiterId,
     limiter::{BucketId, Demand},
@@ -53,8 +56,10 @@ pub(in crate::limiter) struct Line {
     pub(in crate::limiter) rule: Slot<Rule>,
     /// Waiters that this bucket blocks, by age: no younger request gets capacity here.
     pub(in crate::limiter) blocked_here: BTreeMap<WaiterId, Slot<Waiter>>,
-    /// Those of them that are not for items.
-    pub(in crate::limiter) increments_here: BTreeMap<WaiterId, Slot<Waiter>>,
+    /// The amounts of those that are for items.
+    claims_here: AmountsByAge,
+    /// The amounts of the others.
+    increments_here: AmountsByAge,
     /// Waiters that another bucket blocks and that can reserve capacity here, each with the amount.
     pub(in crate::limiter) blocked_elsewhere: BTreeMap<WaiterId, u64>,
     /// The others that need capacity here, too. They are in nobody's way.
@@ -71,7 +76,45 @@ pub(in crate::limiter) struct Line {
     pub(in crate::limiter) row: Option<Slot<LineRow>>,
 }
 
+/// Which waiters of a wait queue count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::limiter) enum Among {
+    All,
+    Increments,
+}
+
+/// The most that a waiter of each kind may want to be found in a wait queue. With 0, none is.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::limiter) struct UpTo {
+    pub(in crate::limiter) claims: u64,
+    pub(in crate::limiter) increments: u64,
+}
+
 impl Line {
+    /// Adds a waiter to [`Line::blocked_here`]. An amount of 0 is an estimate, and counts as 1.
+    pub(in crate::limiter) fn block(&mut self, id: WaiterId, slot: Slot<Waiter>, amount: u64, is_for_item: bool) {
+        self.blocked_here.insert(id, slot);
+        if is_for_item { &mut self.claims_here } else { &mut self.increments_here }.insert(id, amount.max(1));
+    }
+
+    pub(in crate::limiter) fn unblock(&mut self, id: WaiterId) {
+        if self.blocked_here.remove(&id).is_some() {
+            self.claims_here.remove(id);
+            self.increments_here.remove(id);
+        }
+    }
+
+    /// The oldest of [`Line::blocked_here`] that wants no more than this.
+    pub(in crate::limiter) fn first_up_to(&self, most: UpTo) -> Option<(WaiterId, Slot<Waiter>)> {
+        let firsts = [self.claims_here.first_up_to(most.claims), self.increments_here.first_up_to(most.increments)];
+        let id = firsts.into_iter().flatten().min()?;
+        Some((id, *self.blocked_here.get(&id)?))
+    }
+
+    pub(in crate::limiter) const fn blocks_increments(&self) -> bool {
+        !self.increments_here.is_empty()
+    }
+
     fn is_idle(&self) -> bool {
         self.waiting() == 0 && self.bucket_id.is_none() && self.row.is_none() && !self.is_due
     }

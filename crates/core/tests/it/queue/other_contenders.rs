@@ -135,7 +135,7 @@ fn items_take_turns_with_holds_that_keep_waiting() {
     }
 }
 
-fn waiting_increment() -> Increment {
+pub(super) fn waiting_increment() -> Increment {
     let (key_values, costs, within) = (kv("pool=db kind=b"), Default::default(), Default::default());
     Increment { key_values, amount: 1, hold_ttl_ms: None, wait_ms: 3_600_000, owner: None, within, costs }
 }
@@ -192,7 +192,7 @@ fn an_item_that_never_fits_beside_a_busy_share_holds_no_other_back() {
     }
 }
 
-fn of_kind(kind: &str) -> Dequeue {
+pub(super) fn of_kind(kind: &str) -> Dequeue {
     let query = worker(&format!("kind = {kind:?}"), Order::Priority).query;
     Dequeue { query, ..worker_of("own", &Order::Priority) }
 }
@@ -225,43 +225,6 @@ fn failure_188_an_item_that_never_fits_beside_its_own_share_holds_no_borrower_ba
     let starts = starts_beside_item_of_owner(10);
     bugs::switch(None);
     assert_eq!(starts, [""; 0]);
-}
-
-/// The items and the number of holds that pass a waiting hold of this amount. The owner fills its guarantee before or after they come.
-fn served_behind_hold(amount: u64, is_owner_first: bool) -> (Vec<String>, usize) {
-    let mut bench = limited_to(10);
-    add_share_of(&mut bench, "team=owner", 2);
-    let start = |bench: &mut Bench, team: &str, kind: &str| {
-        bench.enqueue(item(&format!("pool=db team={team} kind={kind}"), kind));
-        assert_eq!(bench.take(of_kind(kind)).len(), 1);
-    };
-    start(&mut bench, "owner", "own");
-    (0..2).for_each(|_| start(&mut bench, "other", "long"));
-    if is_owner_first {
-        start(&mut bench, "owner", "own");
-    }
-    bench.enqueue(item("pool=db team=other kind=small", "small"));
-    let mut replies: Vec<_> = [amount, 1].map(|amount| bench.apply(Increment { amount, ..waiting_increment() })).into();
-    replies.push(bench.apply(of_kind("small")));
-    if !is_owner_first {
-        start(&mut bench, "owner", "own");
-    }
-    replies.extend(bench.logged.take_resolved().into_iter().map(|(_, reply)| reply));
-    check_replay_and_restore(&mut bench.logged, 1);
-    let holds = replies.iter().filter(|reply| matches!(reply, Ok(Outcome::Limit(_)))).count();
-    let items = replies.into_iter().filter(|reply| matches!(reply, Ok(Outcome::Queue(_)))).flat_map(deliveries_of);
-    (items.map(|delivery| data(&delivery).to_owned()).collect(), holds)
-}
-
-#[test]
-fn failure_234_a_hold_that_does_not_fit_beside_a_busy_share_holds_nobody_back() {
-    for is_owner_first in [true, false] {
-        assert_eq!(served_behind_hold(9, is_owner_first), (vec!["small".to_owned()], 1));
-        assert_eq!(served_behind_hold(8, is_owner_first), (vec![], 0), "it fits beside the share, and keeps its turn");
-    }
-    bugs::switch(Some(Bug::CrowdedOutHoldBlocks));
-    assert_eq!(served_behind_hold(9, true), (vec![], 0));
-    bugs::switch(None);
 }
 
 #[test]

@@ -1,0 +1,84 @@
+//! Holds that are too large for a guarantee, or for the capacity beside the shares, and the requests behind them.
+
+use willow_core::{Outcome, limiter::Increment};
+use willow_model::bugs::{self, Bug};
+
+use super::{
+    contention::{add_share_of, deliveries_of, limited_to},
+    other_contenders::{of_kind, waiting_increment},
+};
+use crate::support::{
+    check_replay_and_restore, kv,
+    queue::{Bench, data, item},
+};
+
+/// The items and the number of holds that pass so many waiting holds of this amount. The owner fills its guarantee before or after they come.
+fn served_behind_holds((count, amount): (usize, u64), is_owner_first: bool) -> (Vec<String>, usize) {
+    let mut bench = limited_to(10);
+    add_share_of(&mut bench, "team=owner", 2);
+    let start = |bench: &mut Bench, team: &str, kind: &str| {
+        bench.enqueue(item(&format!("pool=db team={team} kind={kind}"), kind));
+        assert_eq!(bench.take(of_kind(kind)).len(), 1);
+    };
+    start(&mut bench, "owner", "own");
+    (0..2).for_each(|_| start(&mut bench, "other", "long"));
+    if is_owner_first {
+        start(&mut bench, "owner", "own");
+    }
+    bench.enqueue(item("pool=db team=other kind=small", "small"));
+    let amounts = std::iter::repeat_n(amount, count).chain([1]);
+    let mut replies: Vec<_> = amounts.map(|amount| bench.apply(Increment { amount, ..waiting_increment() })).collect();
+    replies.push(bench.apply(of_kind("small")));
+    if !is_owner_first {
+        start(&mut bench, "owner", "own");
+    }
+    replies.extend(bench.logged.take_resolved().into_iter().map(|(_, reply)| reply));
+    check_replay_and_restore(&mut bench.logged, 1);
+    let holds = replies.iter().filter(|reply| matches!(reply, Ok(Outcome::Limit(_)))).count();
+    let items = replies.into_iter().filter(|reply| matches!(reply, Ok(Outcome::Queue(_)))).flat_map(deliveries_of);
+    (items.map(|delivery| data(&delivery).to_owned()).collect(), holds)
+}
+
+#[test]
+fn failure_234_a_hold_that_does_not_fit_beside_a_busy_share_holds_nobody_back() {
+    for (count, is_owner_first) in [(1, true), (1, false), (500, true), (500, false)] {
+        assert_eq!(served_behind_holds((count, 9), is_owner_first), (vec!["small".to_owned()], 1));
+        assert_eq!(
+            served_behind_holds((count, 8), is_owner_first),
+            (vec![], 0),
+            "it fits beside the share, and keeps its turn"
+        );
+    }
+    bugs::switch(Some(Bug::CrowdedOutHoldBlocks));
+    assert_eq!(served_behind_holds((1, 9), true), (vec![], 0));
+    bugs::switch(None);
+}
+
+/// How many holds get the slot that a borrower releases, if 100 of the owner that exceed its guarantee wait before one that does not.
+fn served_within_guarantee() -> usize {
+    let mut bench = limited_to(10);
+    add_share_of(&mut bench, "team=owner", 2);
+    let borrow = |bench: &mut Bench| {
+        bench.enqueue(item("pool=db team=other kind=long", "long"));
+        bench.take(of_kind("long")).remove(0)
+    };
+    let borrowed: Vec<_> = (0..10).map(|_| borrow(&mut bench)).collect();
+    for amount in std::iter::repeat_n(3, 100).chain([1]) {
+        let hold = Increment { key_values: kv("pool=db team=owner"), amount, ..waiting_increment() };
+        assert!(matches!(bench.apply(hold), Ok(Outcome::Waiting(_))));
+    }
+    bench.ack(&borrowed[0]);
+    bench.logged.finish_jobs();
+    let served = bench.logged.take_resolved().len();
+    check_replay_and_restore(&mut bench.logged, 1);
+    served
+}
+
+#[test]
+fn failure_235_a_guarantee_holds_behind_any_number_of_larger_requests_of_its_share() {
+    assert_eq!(served_within_guarantee(), 1);
+    bugs::switch(Some(Bug::ShareHiddenByLargeWaiters));
+    let served = served_within_guarantee();
+    bugs::switch(None);
+    assert_eq!(served, 0);
+}
