@@ -164,9 +164,8 @@ impl Dedup {
     /// Whether a retry gets this outcome, instead of being executed again.
     pub(crate) fn is_recorded(request: &Request, outcome: &Outcome, version: LogVersion) -> bool {
         match outcome {
-            // The retry of an incomplete map adds what is missing.
             Outcome::Queue(queue::Outcome::MapEnqueued(map)) if version.has(Feature::AddedGrants) => {
-                map.1.iter().all(Result::is_ok)
+                map.1.is_empty() || map.1.iter().any(Result::is_ok) || request.part_of.is_some_and(|it| it.has_begun)
             }
             Outcome::Queue(queue::Outcome::Dequeued(_)) => outcome.has_changed(),
             _ => outcome.has_changed() || request.part_of.is_some(),
@@ -180,10 +179,10 @@ impl Dedup {
     }
 
     /// See [`crate::command::CancelRequest::of_refusals`].
-    pub(crate) fn forget_refusals(&mut self, whole: RequestId, version: LogVersion) {
-        for part in self.parts_of(whole) {
-            if matches!(self.left_behind(&part), Some(LeftBehind::Answer(answer)) if answer.is_refusal()) {
-                self.forget(&part, None, version);
+    pub(crate) fn forget_refusals(&mut self, parts: &[RequestId], version: LogVersion) {
+        for part in parts {
+            if matches!(self.left_behind(part), Some(LeftBehind::Answer(answer)) if answer.is_refusal()) {
+                self.forget(part, None, version);
             }
         }
     }

@@ -348,6 +348,9 @@ impl Space {
             Some(request) => match self.dedup.status(&request, self.cx.version) {
                 RequestStatus::New => self.do_once(&request, command),
                 RequestStatus::Waiting(waiter) => self.comes_back(waiter, command),
+                RequestStatus::Answered(recorded) if self.is_incomplete_map(&recorded) => {
+                    self.complete_map(&request, command)
+                }
                 RequestStatus::Answered(recorded) => self.repeat(&command, recorded),
                 RequestStatus::Cancelled => Err(Refusal::WaitCancelled),
                 RequestStatus::IdReused => Err(Refusal::RequestIdReused),
@@ -371,7 +374,7 @@ impl Space {
         reply
     }
 
-    fn dispatch(&mut self, command: Command) -> Reply {
+    pub(crate) fn dispatch(&mut self, command: Command) -> Reply {
         if let (Some(key), Command::Queue(command)) = (self.partition_key(), &command)
             && self.cx.has(Feature::RoutedHandlers)
         {

@@ -111,10 +111,9 @@ impl Caller {
 
     /// The caller of one command of a request that takes several. See [`PartOf`].
     pub(crate) fn part(&self, number: usize, has_begun: bool) -> Self {
-        let part_of = self.part_of.or_else(|| self.request_id.map(|request| PartOf { request, has_begun }));
         Self {
             request_id: self.request_id.map(|id| id.part(number)),
-            part_of: part_of.map(|it| PartOf { has_begun: it.has_begun || has_begun, ..it }),
+            part_of: PartOf::of(self.request_id, self.part_of, has_begun),
             overlap: self.overlap.at_most_in_turn(),
             ..self.clone()
         }

@@ -40,6 +40,15 @@ pub struct PartOf {
     pub has_begun: bool,
 }
 
+impl PartOf {
+    /// For a part of a command with this id, which may itself be `within` a request.
+    #[must_use]
+    pub fn of(request: Option<RequestId>, within: Option<Self>, has_begun: bool) -> Option<Self> {
+        let within = within.map(|whole| Self { has_begun: whole.has_begun || has_begun, ..whole });
+        within.or_else(|| request.map(|request| Self { request, has_begun }))
+    }
+}
+
 impl Request {
     /// Hashes the command. The machine does not do this itself, because a command may have 16 MiB.
     #[must_use]
@@ -151,6 +160,17 @@ impl RequestId {
         }
         let mut hasher = blake3::Hasher::new();
         hasher.update(&self.request).update(&(number as u64).to_le_bytes());
+        Self { request: first(&hasher), ..self }
+    }
+
+    /// The id of a request about this subject, for an endpoint at which a client may send one id for several subjects.
+    #[must_use]
+    pub fn about(self, subject: &[&[u8]]) -> Self {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&self.request);
+        for part in subject {
+            hasher.update(&(part.len() as u64).to_le_bytes()).update(part);
+        }
         Self { request: first(&hasher), ..self }
     }
 

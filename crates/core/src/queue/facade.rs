@@ -293,6 +293,10 @@ impl Queues {
         tasks::continue_group_task(self, slot, limiter, cx)
     }
 
+    pub(crate) fn has_group(&self, key_values: &KeyValues) -> bool {
+        self.item_groups.find(key_values).is_ok()
+    }
+
     pub(crate) fn delete_groups(&mut self, cx: &mut Context) {
         tasks::delete_groups(self, cx)
     }

@@ -3,7 +3,7 @@
 use willow_model::bugs::{self, Bug};
 
 use crate::{
-    Command, Feature, Outcome, Refusal, Reply, RequestId, Space, WaiterId,
+    Command, Feature, Outcome, Refusal, Reply, Request, RequestId, Space, WaiterId,
     access::UndoReach,
     command::{CallerGone, CancelRequest, request::Attempt},
     context::callers::{self, Away},
@@ -123,11 +123,13 @@ impl Space {
 
     pub(crate) fn cancel_request(&mut self, cancel: &CancelRequest) -> Reply {
         let CancelRequest { request, ref within, only_refusals } = *cancel;
+        let parts = self.dedup.parts_of(request);
+        self.cx.work.spend(parts.len());
         if only_refusals {
-            self.dedup.forget_refusals(request, self.cx.version);
+            self.dedup.forget_refusals(&parts, self.cx.version);
             return Ok(Outcome::Cancelled { undone: false });
         }
-        let parts = self.dedup.parts_of(request).into_iter().filter(|part| *part != request);
+        let parts = parts.into_iter().filter(|part| *part != request);
         let undone = parts.chain([request]).filter(|id| self.cancel_one(id, within.as_deref())).count();
         Ok(Outcome::Cancelled { undone: undone > 0 })
     }
@@ -231,6 +233,24 @@ impl Space {
     pub fn recorded_response(&self, id: &RequestId) -> Option<Box<[u8]>> {
         let LeftBehind::Answer(RecordedAnswer::Whole(outcome)) = self.dedup.left_behind(id)? else { return None };
         if let Outcome::Response(bytes) = *outcome { Some(bytes) } else { None }
+    }
+
+    /// Whether this answer has rejected members of a map whose group still exists. The group knows the others, so a retry adds only
+    /// what is missing.
+    pub(crate) fn is_incomplete_map(&self, recorded: &RecordedAnswer) -> bool {
+        let RecordedAnswer::Whole(outcome) = recorded else { return false };
+        let Outcome::Queue(queue::Outcome::MapEnqueued(map)) = &**outcome else { return false };
+        let (group, results) = &**map;
+        self.cx.has(Feature::AddedGrants)
+            && results.iter().any(Result::is_err)
+            && self.queues.has_group(&group.key_values)
+    }
+
+    pub(crate) fn complete_map(&mut self, request: &Request, map: Command) -> Reply {
+        let outcome = self.dispatch(map)?;
+        self.dedup.forget(&request.id, None, self.cx.version);
+        self.dedup.record(request, &outcome, self.cx.now_ms, self.cx.version);
+        Ok(outcome)
     }
 
     /// Answers a retried request from the record. Shows the time that a lease has left now. With the old value, the

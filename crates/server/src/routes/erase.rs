@@ -91,8 +91,7 @@ pub(crate) async fn erase_value(
 /// The id under which a complete erasure is recorded, so that its retry spares newer data. A client may send the same request id with
 /// each `resume_token`, and for several values.
 fn record_id(caller: &Caller, space: SpaceNumber, key_values: &KeyValues) -> Option<RequestId> {
-    let hash = blake3::Hasher::new().update(&space.0.to_le_bytes()).update(key_values.as_bytes()).finalize();
-    Some(caller.request_id?.part(u64::from_le_bytes(*hash.as_bytes().first_chunk()?) as usize))
+    Some(caller.request_id?.about(&[&space.0.to_le_bytes(), key_values.as_bytes()]))
 }
 
 async fn recorded(app: &App, id: RequestId) -> Result<Option<Erasure>, Failure> {

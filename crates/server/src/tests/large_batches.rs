@@ -141,3 +141,28 @@ async fn failure_233_a_complete_map_is_replayed_also_after_its_group_is_gone() {
         server.post("/v1/item-groups/get", &group).await.problem(ErrorCode::ItemGroupNotFound);
     }
 }
+
+#[tokio::test]
+async fn failure_236_an_incomplete_map_is_replayed_once_its_group_is_gone() {
+    for (is_partitioned, bytes) in CASES {
+        let server = shop(is_partitioned, false).await;
+        let map = |run: u32| {
+            let items = [item(1, "a", bytes), item(1, "full", bytes)];
+            json!({"request_id": "1", "key_values": {"tenant": 1, "run": run}, "total": 2, "items": items})
+        };
+        let path = "/v1/queues/q/maps";
+        for run in [1, 2] {
+            assert_eq!(results(&server, path, &map(run)).await, ["created", "BACKLOG_FULL"]);
+        }
+        let group = json!({"key_values": map(1)["key_values"]});
+        for change in ["cancel", "delete"] {
+            server.post(&format!("/v1/item-groups/{change}"), &group).await.ok(200);
+        }
+        lift_limit(&server).await;
+        assert_eq!(results(&server, path, &map(1)).await, ["created", "BACKLOG_FULL"]);
+        server.post("/v1/item-groups/get", &group).await.problem(ErrorCode::ItemGroupNotFound);
+        for _ in 0..2 {
+            assert_eq!(results(&server, path, &map(2)).await[1], "created");
+        }
+    }
+}

@@ -22,6 +22,8 @@ use crate::{ProposeError, write::receipt::Receipt};
 
 /// Parts of one command that are in flight at once.
 const CONCURRENT_PARTS: usize = 256;
+/// How long the response to a refused batch waits for its partitions to forget it.
+const FORGET_TIMEOUT_MS: u64 = 2_000;
 
 /// The outcomes of the parts that are done.
 type Done = BTreeMap<ValueHash, Outcome>;
@@ -159,11 +161,12 @@ impl Router {
             values.into_iter().map(|hash| map.owner(hash)).map(|it| (it.space, it)).collect();
         let call = call.with_request(None);
         let forget = |partition| self.send(whole(partition), &call, CancelRequest::of_refusals(request).into());
-        join_all(partitions.into_values().map(forget)).await;
+        let forgetting = join_all(partitions.into_values().map(forget));
+        let _forgotten = self.within(FORGET_TIMEOUT_MS, async { Ok(forgetting.await) }).await;
     }
 
     /// Sends the parts that are not done yet. All are tried, even if one fails. Those that a cancellation has refused are sent again if
-    /// others are done.
+    /// others have taken effect.
     async fn send_parts(
         &self,
         map: &PartitionMap,
@@ -180,7 +183,7 @@ impl Router {
         }
         loop {
             parts.retain(|(hash, _)| !done.contains_key(hash));
-            let (has_begun, mut cancelled, mut failed) = (!done.is_empty(), None, None);
+            let (has_begun, mut cancelled, mut failed) = (has_effect(done), None, None);
             let send = |(hash, part)| async move {
                 (hash, self.send_part(owner(map, hash), (call, Part::Value(hash)), part, has_begun).await)
             };
@@ -194,11 +197,15 @@ impl Router {
                     Err(_) => {}
                 }
             }
-            if failed.is_some() || cancelled.is_none() || done.is_empty() {
+            if failed.is_some() || cancelled.is_none() || !has_effect(done) {
                 return failed.or(cancelled).map_or(Ok(()), Err);
             }
         }
     }
+}
+
+fn has_effect(done: &Done) -> bool {
+    done.values().any(Outcome::has_changed)
 }
 
 fn split<T: Clone>(

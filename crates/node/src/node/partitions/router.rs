@@ -379,9 +379,8 @@ impl Router {
         command: Command,
         has_begun: bool,
     ) -> Executed {
-        let own = call.request.filter(|id| !id.is_unnamed()).map(|request| PartOf { request, has_begun });
         // The server may have divided the request before.
-        let whole = call.caller.part_of.map(|it| PartOf { has_begun: it.has_begun || has_begun, ..it }).or(own);
+        let whole = PartOf::of(call.request.filter(|id| !id.is_unnamed()), call.caller.part_of, has_begun);
         self.send(target, &Call { caller: call.caller.in_part(whole), ..call.part(part) }, command).await
     }
 

@@ -6,7 +6,7 @@ use willow_api::{
     item_group::{EnqueueMapReply, EnqueueMapRequest, MapMerge},
 };
 use willow_core::{
-    limits,
+    PartOf, limits,
     queue::{CreateItemGroup, EnqueueMap, GetItemGroup, GetJob, NewItem},
 };
 use willow_model::Origin;
@@ -71,9 +71,11 @@ pub(crate) async fn enqueue_map(
     for mut items in parts {
         order.continue_with(&mut items, &answers);
         let first_index = first_index + answers.len() as u32;
-        // Each part stands alone, and can also be repeated without a record.
-        let request_id = body.caller.request_id.map(|id| id.part(first_index as usize));
-        let caller = Caller { request_id, ..body.caller.on_the_side() };
+        // Each part stands alone, and can also be repeated without a record. A client may use one id for several maps.
+        let subject = [map.group.key_values.as_bytes(), &first_index.to_le_bytes()];
+        let request_id = body.caller.request_id.map(|id| id.about(&subject));
+        let part_of = PartOf::of(body.caller.request_id, None, answers.iter().any(Result::is_ok));
+        let caller = Caller { request_id, part_of, ..body.caller.on_the_side() };
         let (group, results) = app.propose(EnqueueMap { items, first_index, ..map.clone() }, caller).await?;
         answers.extend(results.into_iter().map(answer));
         view = Some(group);
