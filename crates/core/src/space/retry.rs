@@ -152,7 +152,7 @@ impl Space {
                 // An older log also reports a grant that has already ended.
                 match allowed.is_some_and(|it| self.take_back(&it) || it.is_grant() && !is_exact) {
                     true => (true, recorded.without_grant()),
-                    false => (false, Some(recorded).filter(|it| *it != RecordedAnswer::Dequeued(Vec::new()))),
+                    false => (false, Some(recorded).filter(|it| !self.is_ended_dequeue(it))),
                 }
             }
             None => (false, None),
@@ -164,6 +164,11 @@ impl Space {
             None => self.dedup.cancel(*request, self.cx.now_ms, self.cx.version),
         }
         undone
+    }
+
+    /// Whether none of the deliveries of a dequeue runs here: they have ended, or are in another partition.
+    fn is_ended_dequeue(&self, recorded: &RecordedAnswer) -> bool {
+        matches!(recorded, RecordedAnswer::Dequeued(items) if self.queues.running(items, &self.cx).is_empty())
     }
 
     pub(crate) fn end_wait(&mut self, waiter: WaiterId) {

@@ -292,3 +292,21 @@ async fn failure_225_a_batch_that_has_begun_is_completed_after_its_cancellation(
     server.post("/v1/requests/cancel", &json!({"request_id": "1"})).await.ok(200);
     assert_eq!(server.post("/v1/queues/q/items/batch", &batch).await.ok(200), first);
 }
+
+#[tokio::test]
+async fn failure_225_a_dequeue_that_is_cancelled_after_a_move_stays_cancelled() {
+    let server = shop().await;
+    server.partition("tenant", 2).await;
+    let items: Vec<_> = (0..30).map(|tenant| json!({"key_values": {"tenant": tenant}})).collect();
+    server.post("/v1/queues/q/items/batch", &json!({"items": items})).await.ok(200);
+    let dequeues: Vec<_> = (0..30).map(|id| json!({"request_id": id.to_string(), "lease_ms": HOUR_MS})).collect();
+    for dequeue in &dequeues {
+        server.post("/v1/queues/q/dequeue", dequeue).await.ok(200);
+    }
+    server.partition("tenant", 5).await;
+    for dequeue in &dequeues {
+        let cancel = json!({"request_id": dequeue["request_id"]});
+        assert_eq!(server.post("/v1/requests/cancel", &cancel).await.ok(200)["undone"], true);
+        server.post("/v1/queues/q/dequeue", dequeue).await.problem(ErrorCode::WaitCancelled);
+    }
+}
