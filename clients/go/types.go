@@ -793,7 +793,8 @@ type ClusterInfo struct {
 	Version string `json:"version"`
 	// The newest revision that the answering node knows of.
 	Revision uint64 `json:"revision"`
-	// How many requests wait for a lock, for capacity under a limit, or for an item, as far as the answering node knows.
+	// How many requests in the space default wait for a lock, for capacity under a limit, or for an item, as far as the
+	// answering node knows.
 	Waiting uint64 `json:"waiting"`
 	// Its nodes, in the order of their ids, without those that were removed.
 	Nodes []Node `json:"nodes"`

@@ -751,8 +751,8 @@ export interface ClusterInfo {
   /** Version of the software of the node that answers. */
   version: string;
   /**
-   * How many requests wait for a lock, for capacity under a limit, or for an item, as far as the answering node
-   * knows.
+   * How many requests in the space `default` wait for a lock, for capacity under a limit, or for an item, as far as
+   * the answering node knows.
    */
   waiting: number;
   /** Risks that stop nothing yet, such as a zone whose loss would, each with its cause and what to do. */

@@ -40,8 +40,8 @@ pub struct Cluster {
     /// The newest revision that the answering node knows of.
     #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
-    /// How many requests wait for a lock, for capacity under a limit, or for an item, as far as the answering node
-    /// knows.
+    /// How many requests in the space `default` wait for a lock, for capacity under a limit, or for an item, as far as the
+    /// answering node knows.
     pub waiting: u64,
     /// Its nodes, in the order of their ids, without those that were removed.
     pub nodes: Vec<Node>,
