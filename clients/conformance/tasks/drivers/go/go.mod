@@ -2,6 +2,6 @@ module github.com/willow-project/willow/clients/conformance/tasks/drivers/go
 
 go 1.26
 
-require github.com/willow-project/willow/clients/go v0.0.0-20270108135841-ac5595b29109
+require github.com/willow-project/willow/clients/go v0.0.0-20270108214513-a091ab2ac414
 
 replace github.com/willow-project/willow/clients/go => ../../../../go
