@@ -413,19 +413,22 @@ pub struct CancelRequest {
     /// Cancels nothing: see [`CancelRequest::of_refusals`].
     #[serde(rename = "+23 only_refusals")]
     pub only_refusals: bool,
+    /// The session that the request has started, if another space has the record of that.
+    #[serde(rename = "+23 session")]
+    pub session: Option<locker::SessionId>,
 }
 
 impl CancelRequest {
     /// Takes back whatever the request was given.
     #[must_use]
     pub const fn of(request: RequestId) -> Self {
-        Self { request, within: None, only_refusals: false }
+        Self { request, within: None, only_refusals: false, session: None }
     }
 
     /// Forgets the parts of a request of which all items were refused, so that its retry is executed again.
     #[must_use]
     pub const fn of_refusals(request: RequestId) -> Self {
-        Self { request, within: None, only_refusals: true }
+        Self { request, within: None, only_refusals: true, session: None }
     }
 }
 

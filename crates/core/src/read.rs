@@ -22,7 +22,7 @@ use crate::{
         QueryOverrides, QueryRules, reads::gather::ExplainLimits,
     },
     limits,
-    locker::{CheckSession, GetLock, QueryLockHistory, QueryLocks, QuerySessions, ValidateLock},
+    locker::{CheckSession, GetLock, GetSession, QueryLockHistory, QueryLocks, QuerySessions, ValidateLock},
     paging::facets::FindFacets,
     queue::{
         CountArchivedLetters, CountHistory, CountItems, CountItemsAhead, CountStartable, Data, ExplainChannel,
@@ -341,6 +341,8 @@ reads! {
     FindErasable,
     /// The response to a retried rerun, or to a retried run of a schedule.
     FindEnqueuedCopy,
+    /// One session, by its secret id.
+    GetSession,
 }
 
 impl Read {

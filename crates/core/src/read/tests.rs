@@ -336,6 +336,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
         GetSchedule { queue: queue.clone(), key_values: kv("job=a") }.into(),
         QuerySchedules { queue: queue.clone(), query: query() }.into(),
         CheckSession { session: locker::SessionId(1), condition: Filter::all() }.into(),
+        GetSession { session: locker::SessionId(1) }.into(),
         CheckHold { hold: Id::from_u128(1), condition: Filter::all() }.into(),
         QueryHistory { queue: queue.clone(), query: query() }.into(),
         CountHistory { queue: queue.clone(), query: query(), group_by: vec![Key::new("job").unwrap()] }.into(),

@@ -10,7 +10,7 @@ use crate::{
     dedup::{self, LeftBehind, RecordedAnswer},
     limiter, limits, locker, queue,
     table::Slot,
-    types::limit::Incremented,
+    types::{limit::Incremented, partition::PartitionOutcome},
 };
 
 impl Space {
@@ -122,16 +122,42 @@ impl Space {
     }
 
     pub(crate) fn cancel_request(&mut self, cancel: &CancelRequest) -> Reply {
-        let CancelRequest { request, ref within, only_refusals } = *cancel;
+        let CancelRequest { request, ref within, only_refusals, session } = *cancel;
+        if let Some(session) = session {
+            return Ok(Outcome::Cancelled { undone: self.cancel_session(request, session, within.as_deref()) });
+        }
         let parts = self.dedup.parts_of(request);
         self.cx.work.spend(parts.len());
         if only_refusals {
             self.dedup.forget_refusals(&parts, self.cx.version);
             return Ok(Outcome::Cancelled { undone: false });
         }
+        if let Some(LeftBehind::Answer(recorded)) = self.dedup.left_behind(&request)
+            && let Some(left) = self.session_left(&recorded)
+        {
+            return Ok(left);
+        }
         let parts = parts.into_iter().filter(|part| *part != request);
         let undone = parts.chain([request]).filter(|id| self.cancel_one(id, within.as_deref())).count();
         Ok(Outcome::Cancelled { undone: undone > 0 })
+    }
+
+    /// The record of a request that starts a session stays in the home, where its retry comes. The session moves on with its first lock.
+    fn session_left(&self, recorded: &RecordedAnswer) -> Option<Outcome> {
+        let session = recorded.session().filter(|_| self.is_partitioned() && self.cx.has(Feature::AddedGrants))?;
+        let is_here = self.locker.locks_held_by(session, self.cx.now_ms).is_some() && !self.locker.is_bound(session);
+        (!is_here).then_some(Outcome::Partition(PartitionOutcome::SessionLeft(session)))
+    }
+
+    /// Ends the session if it is here. Unless it stays, the request is refused from now on.
+    fn cancel_session(&mut self, request: RequestId, session: locker::SessionId, within: Option<&UndoReach>) -> bool {
+        let started = locker::Outcome::Session(locker::Session { session, expires_in_ms: 0 });
+        let recorded = RecordedAnswer::Whole(Box::new(started.into()));
+        if within.is_some_and(|reach| self.part_within(recorded.clone(), reach).is_none()) {
+            return false;
+        }
+        self.dedup.cancel(request, self.cx.now_ms, self.cx.version);
+        self.take_back(&recorded)
     }
 
     /// Returns whether there was something to end or undo.
@@ -261,6 +287,9 @@ impl Space {
     /// Answers a retried request from the record. Shows the time that a lease has left now. With the old value, the
     /// caller could believe that it still has a lease that has ended.
     pub(crate) fn repeat(&self, command: &Command, recorded: RecordedAnswer) -> Reply {
+        if let Some(left) = self.session_left(&recorded) {
+            return Ok(left);
+        }
         let (limiter, queues, cx) = (&self.limiter, &self.queues, &self.cx);
         let outcome = match (recorded, command) {
             (RecordedAnswer::Whole(mut outcome), command) => {

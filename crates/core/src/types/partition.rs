@@ -24,6 +24,8 @@ pub enum PartitionOutcome {
     NotRecorded,
     /// What the home has stored of a partition's loans.
     Ceilings(Option<Ceilings>),
+    /// The home has the record of the request, but the session that it has started has ended or is in a partition.
+    SessionLeft(super::lock::SessionId),
 }
 
 /// The answer that the anchor of a dequeue has chosen.

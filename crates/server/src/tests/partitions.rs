@@ -310,3 +310,30 @@ async fn failure_225_a_dequeue_that_is_cancelled_after_a_move_stays_cancelled() 
         server.post("/v1/queues/q/dequeue", dequeue).await.problem(ErrorCode::WaitCancelled);
     }
 }
+
+#[tokio::test]
+async fn failure_237_the_request_that_started_a_session_finds_it_wherever_it_is() {
+    // The space is partitioned before the session starts, after it has a lock, or never.
+    for stage in 0..3 {
+        let server = shop().await;
+        if stage == 0 {
+            server.partition("tenant", 2).await;
+        }
+        let start = json!({"request_id": "1", "ttl_ms": HOUR_MS});
+        let session = json!({"session": server.post("/v1/sessions", &start).await.ok(201)["session"]});
+        server.post("/v1/locks", &json!({"key_values": {"tenant": 1}, "session": session["session"]})).await.json();
+        if stage == 1 {
+            server.partition("tenant", 2).await;
+        }
+        let again = server.post("/v1/sessions", &start).await.ok(201);
+        assert_eq!(again["session"], session["session"], "{stage}");
+        assert!((HOUR_MS / 2..=HOUR_MS + 1_000).contains(&again["expires_in_ms"].as_u64().unwrap()), "{again}");
+        let locks =
+            async || server.post("/v1/locks/query", &json!({})).await.ok(200)["items"].as_array().unwrap().len();
+        assert_eq!(locks().await, 1);
+        assert_eq!(server.post("/v1/requests/cancel", &json!({"request_id": "1"})).await.ok(200)["undone"], true);
+        assert_eq!(locks().await, 0);
+        server.post("/v1/sessions/heartbeat", &session).await.problem(ErrorCode::SessionExpired);
+        server.post("/v1/sessions", &start).await.problem(ErrorCode::WaitCancelled);
+    }
+}

@@ -16,7 +16,7 @@ struct Node {
     /// The least amount here.
     least: u64,
     /// The older and the younger waiters, unless this is a single one.
-    halves: Option<Box<[Node; 2]>>,
+    halves: Option<Box<[Self; 2]>>,
 }
 
 impl AmountsByAge {

@@ -8,7 +8,7 @@ use willow_core::{
     Command, Outcome, Refusal,
     command::CancelRequest,
     limiter, locker,
-    partition::{Locate, Location, MappedPartition, PartitionError, PartitionMap, ValueHash},
+    partition::{Locate, Location, MappedPartition, PartitionError, PartitionMap, PartitionOutcome, ValueHash},
     queue::{self, Outcome as Done},
 };
 use willow_query::{Filter, Query};
@@ -36,7 +36,13 @@ impl Router {
         let (mut retries, mut progress) = (self.retries(), Progress::default());
         let error = loop {
             let attempt = match self.state.known_map() {
-                Some(map) => self.attempt(&map, call, command, &mut progress).await,
+                Some(map) => match self.attempt(&map, call, command, &mut progress).await {
+                    Ok((Outcome::Partition(PartitionOutcome::SessionLeft(session)), receipt)) => {
+                        receipt.received();
+                        Box::pin(self.repeat_start(session)).await
+                    }
+                    executed => executed,
+                },
                 None => self.propose(self.home, None, call, command.clone()).await,
             };
             let error = match attempt {
@@ -291,6 +297,12 @@ impl Router {
         let mut failed = None;
         for executed in join_all(sending).await {
             match executed {
+                Ok((Outcome::Partition(PartitionOutcome::SessionLeft(session)), _)) => {
+                    match Box::pin(self.cancel_start(map, call, cancel, session)).await {
+                        Ok(undone) => *progress.is_undone.get_or_insert_default() |= undone,
+                        Err(error) => failed = Some(error),
+                    }
+                }
                 // The items of a dequeue may be in several partitions by now.
                 Ok((outcome, _)) => {
                     *progress.is_undone.get_or_insert_default() |= outcome == Outcome::Cancelled { undone: true };

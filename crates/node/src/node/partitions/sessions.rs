@@ -8,9 +8,9 @@
 
 use futures_util::future::try_join_all;
 use willow_core::{
-    Command, Outcome, Refusal, RequestId,
+    Command, Outcome, ReadOperation as _, Refusal, RequestId,
     command::CancelRequest,
-    locker::SessionId,
+    locker::{self, GetSession, SessionId},
     partition::{
         BoundSession, HomeCommand, Locate, Location, PartitionCommand, PartitionError, PartitionMap, PartitionOutcome,
         ValueHash,
@@ -22,7 +22,7 @@ use willow_model::{
 };
 
 use super::router::{Call, Executed, Result, Router, all, owner, unexpected, whole};
-use crate::ProposeError;
+use crate::{ProposeError, write::receipt::Receipt};
 
 fn adoption_of(session: SessionId) -> Result<RequestId> {
     RequestId::new(&format!("adopt session {:x}", session.0)).ok_or_else(unexpected)
@@ -48,6 +48,32 @@ impl Router {
             return Err(PartitionError::StaleMap.into());
         }
         executed
+    }
+
+    /// Answers the retry of the request that has started a session which has left the home.
+    pub(super) async fn repeat_start(&self, session: SessionId) -> Executed {
+        let started = GetSession::reply(self.answer(&GetSession { session }.into()).await?).ok_or_else(unexpected)?;
+        let started = started.ok_or(ProposeError::Refused(Refusal::Lock(locker::Error::SessionExpired)))?;
+        Ok((locker::Outcome::Session(started).into(), Receipt::default()))
+    }
+
+    /// Cancels that request. Returns whether this has ended the session.
+    pub(super) async fn cancel_start(
+        &self,
+        map: &PartitionMap,
+        call: &Call,
+        cancel: &CancelRequest,
+        session: SessionId,
+    ) -> Result<bool> {
+        let Some(hash) = self.locate_session(map, session, None, None).await? else { return Ok(false) };
+        let cancel = Command::from(CancelRequest { session: Some(session), ..cancel.clone() });
+        let is_undone =
+            self.send(owner(map, hash), call, cancel.clone()).await?.0 == Outcome::Cancelled { undone: true };
+        if is_undone {
+            // This only changes the refusal that a retry gets.
+            let _noted = self.send(self.at_home(), call, cancel).await;
+        }
+        Ok(is_undone)
     }
 
     /// The value of a session. If it has none, it gets `wanted`. `None` if it is still in the home, or has ended.

@@ -380,7 +380,7 @@ async fn failure_218_the_cancellation_of_a_session_frees_no_lock_that_is_out_of_
         team.grant(&["a"]).await;
         let cancel =
             async |id| team.post("/v1/requests/cancel", &json!({"request_id": id})).await.ok(200)["undone"] == true;
-        for (tenant, is_undone) in [("a", !is_partitioned), ("b", false)] {
+        for (tenant, is_undone) in [("a", true), ("b", false)] {
             assert_eq!(cancel(tenant).await, is_undone, "{tenant}");
             let taken = server.post("/v1/locks", &json!({"key_values": {"tenant": tenant}})).await;
             assert_eq!(taken.status.is_success(), is_undone, "{tenant}");
