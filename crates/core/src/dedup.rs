@@ -18,7 +18,7 @@ use willow_model::bugs::{self, Bug};
 
 use crate::partition_map::ValueHash;
 use crate::{
-    CallId, Feature, LogVersion, Outcome, Reply, Request, RequestId, WaiterId,
+    CallId, Feature, LogVersion, Outcome, PartOf, Reply, Request, RequestId, WaiterId,
     access::identity::IdentityNumber,
     command::{
         CallerGone,
@@ -133,12 +133,8 @@ impl Dedup {
     /// The status of a request. Notes the call, which gets the same answer as earlier calls.
     pub(crate) fn status(&mut self, request: &Request, version: LogVersion) -> RequestStatus {
         let Some(slot) = self.records.slot(&request.id) else {
-            let whole = request.part_of.filter(|it| !it.has_begun).and_then(|it| self.records.by_key(&it.request));
-            return if whole.is_some_and(Record::is_cancellation) {
-                RequestStatus::Cancelled
-            } else {
-                RequestStatus::New
-            };
+            let is_refused = request.part_of.is_some_and(|whole| !whole.has_begun && self.is_cancelled(whole));
+            return if is_refused { RequestStatus::Cancelled } else { RequestStatus::New };
         };
         let Some(record) = self.records.get_mut(slot) else { return RequestStatus::New };
         if record.answer == Answer::Cancelled {
@@ -155,6 +151,10 @@ impl Dedup {
         }
     }
 
+    pub(crate) fn is_cancelled(&self, whole: PartOf) -> bool {
+        self.records.by_key(&whole.request).is_some_and(Record::is_cancellation)
+    }
+
     /// The answer to an earlier attempt.
     pub(crate) fn answer_to(&self, attempt: Attempt) -> Option<RecordedAnswer> {
         let record = self.records.by_key(&attempt.id).filter(|record| record.command == attempt.command)?;
@@ -162,11 +162,8 @@ impl Dedup {
     }
 
     /// Whether a retry gets this outcome, instead of being executed again.
-    pub(crate) fn is_recorded(request: &Request, outcome: &Outcome, version: LogVersion) -> bool {
+    pub(crate) fn is_recorded(request: &Request, outcome: &Outcome) -> bool {
         match outcome {
-            Outcome::Queue(queue::Outcome::MapEnqueued(map)) if version.has(Feature::AddedGrants) => {
-                map.1.is_empty() || map.1.iter().any(Result::is_ok) || request.part_of.is_some_and(|it| it.has_begun)
-            }
             Outcome::Queue(queue::Outcome::Dequeued(_)) => outcome.has_changed(),
             _ => outcome.has_changed() || request.part_of.is_some(),
         }

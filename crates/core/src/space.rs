@@ -348,7 +348,7 @@ impl Space {
             Some(request) => match self.dedup.status(&request, self.cx.version) {
                 RequestStatus::New => self.do_once(&request, command),
                 RequestStatus::Waiting(waiter) => self.comes_back(waiter, command),
-                RequestStatus::Answered(recorded) if self.is_incomplete_map(&recorded) => {
+                RequestStatus::Answered(recorded) if self.may_complete_map(&request, &recorded) => {
                     self.complete_map(&request, command)
                 }
                 RequestStatus::Answered(recorded) => self.repeat(&command, recorded),
@@ -367,7 +367,7 @@ impl Space {
         let reply = self.dispatch(command);
         // This must come before `follow_up`, which may already bring the final answer of this command.
         if let Ok(outcome) = &reply
-            && Dedup::is_recorded(request, outcome, self.cx.version)
+            && Dedup::is_recorded(request, outcome)
         {
             self.dedup.record(request, outcome, self.cx.now_ms, self.cx.version);
         }

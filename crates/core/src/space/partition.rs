@@ -231,7 +231,7 @@ impl Space {
             self.contest(request.id);
         }
         if let (Some(request), Ok(outcome)) = (new_request, &reply) {
-            if records_empty && !Dedup::is_recorded(&request, outcome, self.cx.version) {
+            if records_empty && !Dedup::is_recorded(&request, outcome) {
                 self.dedup.record(&request, outcome, self.cx.now_ms, self.cx.version);
             }
             hash.into_iter().for_each(|hash| self.dedup.set_value_hash(&request.id, hash));

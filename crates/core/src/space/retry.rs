@@ -13,6 +13,9 @@ use crate::{
     types::{limit::Incremented, partition::PartitionOutcome},
 };
 
+/// The most work that a cancellation spends on testing the locks of a session against grants, in rows.
+const SESSION_TEST_ROWS: usize = 10 * limits::LOCKS_PER_SESSION;
+
 impl Space {
     /// Sets aside some of the waits, because a new leader does not know which callers are still there. Returns whether
     /// this is complete. Until then, nothing else may happen in this space.
@@ -211,11 +214,12 @@ impl Space {
     /// The part of an answer that its caller may still give back, if there is one.
     fn part_within(&mut self, mut recorded: RecordedAnswer, reach: &UndoReach) -> Option<RecordedAnswer> {
         if let Some(locks) = recorded.session().and_then(|session| self.locker.locks_held_by(session, self.cx.now_ms)) {
-            // A session with more locks than one request can take stays, because testing them all would take long.
-            let locks: Vec<_> = locks.take(limits::LOCKS_PER_ACQUIRE + 1).collect();
+            // A session stays if its locks and the grants are so many that the test would take long.
+            let most = (SESSION_TEST_ROWS / reach.locks.rows_per_test().max(1)).max(limits::LOCKS_PER_ACQUIRE);
+            let locks: Vec<_> = locks.take(most + 1).collect();
             self.cx.work.spend(locks.len() * reach.locks.rows_per_test());
             let is_within = locks.iter().all(|key_values| reach.locks.contains(None, key_values));
-            return (is_within && locks.len() <= limits::LOCKS_PER_ACQUIRE).then_some(recorded);
+            return (is_within && locks.len() <= most).then_some(recorded);
         }
         let is_left = match &mut recorded {
             RecordedAnswer::Whole(outcome) => {
@@ -267,14 +271,15 @@ impl Space {
     }
 
     /// Whether this answer has rejected members of a map whose group still exists. The group knows the others, so a retry adds only
-    /// what is missing.
-    pub(crate) fn is_incomplete_map(&self, recorded: &RecordedAnswer) -> bool {
+    /// what is missing, unless the request was cancelled.
+    pub(crate) fn may_complete_map(&self, request: &Request, recorded: &RecordedAnswer) -> bool {
         let RecordedAnswer::Whole(outcome) = recorded else { return false };
         let Outcome::Queue(queue::Outcome::MapEnqueued(map)) = &**outcome else { return false };
         let (group, results) = &**map;
         self.cx.has(Feature::AddedGrants)
             && results.iter().any(Result::is_err)
             && self.queues.has_group(&group.key_values)
+            && !request.part_of.is_some_and(|whole| self.dedup.is_cancelled(whole))
     }
 
     pub(crate) fn complete_map(&mut self, request: &Request, map: Command) -> Reply {

@@ -310,7 +310,8 @@ pub(super) struct Faults {
     pub(super) unreachable: std::sync::OnceLock<SpaceNumber>,
     /// A space that serves only stale reads.
     pub(super) leaderless: std::sync::OnceLock<SpaceNumber>,
-    propose: Mutex<Option<ProposeError>>,
+    /// How many proposals succeed first, and the error of the next.
+    propose: Mutex<Option<(usize, ProposeError)>>,
     read: Mutex<Option<ReadError>>,
     health: Mutex<Option<Health>>,
     cluster: Mutex<Option<ClusterError>>,
@@ -319,7 +320,11 @@ pub(super) struct Faults {
 impl Faults {
     /// Makes the next proposal fail.
     pub(super) fn fail_propose(&self, error: ProposeError) {
-        *self.propose.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+        self.fail_propose_after(0, error);
+    }
+
+    pub(super) fn fail_propose_after(&self, successes: usize, error: ProposeError) {
+        *self.propose.lock().unwrap_or_else(PoisonError::into_inner) = Some((successes, error));
     }
 
     /// Makes the next read fail.
@@ -359,10 +364,13 @@ impl Backend for Faults {
         request_id: Option<RequestId>,
         from: Caller,
     ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
-        match self.propose.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            Some(error) => Box::pin(std::future::ready(Err(error))),
-            None => self.node.propose_in(space, command, request_id, from),
+        let mut planned = self.propose.lock().unwrap_or_else(PoisonError::into_inner);
+        match planned.take() {
+            Some((0, error)) => return Box::pin(std::future::ready(Err(error))),
+            later => *planned = later.map(|(successes, error)| (successes - 1, error)),
         }
+        drop(planned);
+        self.node.propose_in(space, command, request_id, from)
     }
 
     fn read(&self, read: SpaceRead) -> BoxFuture<'_, Result<Result<ReadReply, Refusal>, ReadError>> {

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
+use willow_node::{ProposeError, Unavailable};
 
 use super::harness::Harness;
 
@@ -165,4 +166,51 @@ async fn failure_236_an_incomplete_map_is_replayed_once_its_group_is_gone() {
             assert_eq!(results(&server, path, &map(2)).await[1], "created");
         }
     }
+}
+
+#[tokio::test]
+async fn failure_238_a_map_whose_first_part_was_rejected_is_retried_as_a_whole() {
+    for ((is_partitioned, bytes), is_cancelled) in CASES.into_iter().flat_map(|case| [(case, false), (case, true)]) {
+        let server = shop(is_partitioned, false).await;
+        let (path, items) = ("/v1/queues/q/maps", [item(1, "full", bytes), item(1, "a", bytes)]);
+        let map = json!({"request_id": "1", "key_values": {"tenant": 1}, "total": 2, "items": items});
+        assert_eq!(results(&server, path, &map).await, ["BACKLOG_FULL", "created"]);
+        lift_limit(&server).await;
+        if is_cancelled {
+            server.post("/v1/requests/cancel", &json!({"request_id": "1"})).await.ok(200);
+            assert_eq!(results(&server, path, &map).await, ["BACKLOG_FULL", "created"]);
+            continue;
+        }
+        let shown = server.post(path, &map).await.ok(200)["group"].take();
+        let stored = server.post("/v1/item-groups/get", &json!({"key_values": {"tenant": 1}})).await.ok(200);
+        assert_eq!([&shown["state"], &shown["sealed"]], [&stored["state"], &stored["sealed"]]);
+        assert_eq!(shown["total"], 2);
+    }
+}
+
+#[tokio::test]
+async fn failure_238_a_map_whose_first_part_was_rejected_stays_deleted() {
+    for (is_partitioned, bytes) in CASES {
+        let server = shop(is_partitioned, false).await;
+        let (path, group) = ("/v1/queues/q/maps", json!({"key_values": {"tenant": 1}}));
+        let items = [item(1, "full", bytes), item(1, "a", bytes)];
+        let map = json!({"request_id": "1", "key_values": group["key_values"], "total": 2, "items": items});
+        assert_eq!(results(&server, path, &map).await, ["BACKLOG_FULL", "created"]);
+        for change in ["cancel", "delete"] {
+            server.post(&format!("/v1/item-groups/{change}"), &group).await.ok(200);
+        }
+        lift_limit(&server).await;
+        assert_eq!(results(&server, path, &map).await, ["BACKLOG_FULL", "created"]);
+        server.post("/v1/item-groups/get", &group).await.problem(ErrorCode::ItemGroupNotFound);
+    }
+}
+
+#[tokio::test]
+async fn failure_239_a_retry_completes_an_ordered_batch_after_a_transient_error() {
+    let server = shop(false, true).await;
+    let batch = json!({"request_id": "1", "items": vec![item(1, "a", LARGE); 4]});
+    server.faults.fail_propose_after(1, ProposeError::Unavailable(Unavailable::NoLeader));
+    assert_eq!(results(&server, BATCH, &batch).await, ["created", "NO_LEADER", "NO_LEADER", "NO_LEADER"]);
+    assert_eq!(results(&server, BATCH, &batch).await, ["created"; 4]);
+    assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["waiting"], 4);
 }

@@ -39,12 +39,14 @@ pub(super) struct Batch<'a, P, T> {
     left: std::vec::IntoIter<P>,
     answers: Vec<Answer<T>>,
     order: ItemOrder,
+    /// Why a part has failed that a retry may still execute.
+    transient: Option<Box<Problem>>,
 }
 
 impl<'a, P, T> Batch<'a, P, T> {
     pub(super) fn new(app: &'a InSpace, caller: &'a Caller, parts: Vec<P>) -> Self {
         let (count, left) = (parts.len(), parts.into_iter());
-        Self { app, caller, count, left, answers: Vec::new(), order: ItemOrder::default() }
+        Self { app, caller, count, left, answers: Vec::new(), order: ItemOrder::default(), transient: None }
     }
 
     /// The next part, and the caller with which to propose it.
@@ -78,6 +80,8 @@ impl<'a, P, T> Batch<'a, P, T> {
             Err(Failure(mut error)) => {
                 error.facts.field = error.facts.field.map(|field| in_whole_call(field, before));
                 self.answers.extend((0..items).map(|_| Err(error.clone())));
+                self.transient =
+                    Some(error).filter(|it| it.status == 429 || it.status >= 500).or_else(|| self.transient.take());
             }
         }
         Ok(&self.answers[before..])
@@ -108,6 +112,12 @@ impl<T> Batch<'_, Vec<NewItem>, T> {
             self.order.continue_with(&mut items, &self.answers);
         }
         Some((items, caller))
+    }
+
+    /// Fails a part with items that follow those of a part which a retry may still add. Otherwise, their refusal would be recorded.
+    pub(super) fn check_not_behind(&self, items: &[NewItem]) -> Result<(), Failure> {
+        let is_behind = || items.iter().any(|item| item.behind != queue::Behind::Nothing);
+        self.transient.as_ref().filter(|_| is_behind()).map_or(Ok(()), |error| Err(Failure(error.clone())))
     }
 }
 

@@ -62,8 +62,11 @@ pub(crate) async fn enqueue_map(
         on_failure: on_failure.unwrap_or_default(),
         keep_ms: keep_ms.unwrap_or(limits::KEEP_RESULTS_DEFAULT_MS),
     };
-    let (map, mut answers, mut view) =
-        (EnqueueMap { queue, group, items: Vec::new(), first_index, total, merge, within: None }, Vec::new(), None);
+    let (map, mut answers, mut views) = (
+        EnqueueMap { queue, group, items: Vec::new(), first_index, total, merge, within: None },
+        Vec::new(),
+        Vec::new(),
+    );
     let (parts, mut order) = (item_parts(items), ItemOrder::default());
     if parts.len() > 1 {
         app.authorize(EnqueueMap { items: parts.concat(), ..map.clone() }).await?;
@@ -78,13 +81,15 @@ pub(crate) async fn enqueue_map(
         let caller = Caller { request_id, part_of, ..body.caller.on_the_side() };
         let (group, results) = app.propose(EnqueueMap { items, first_index, ..map.clone() }, caller).await?;
         answers.extend(results.into_iter().map(answer));
-        view = Some(group);
+        views.push(group);
     }
     app.hide_limits(answers.iter_mut().filter_map(|answer| answer.as_mut().err().map(|error| &mut **error))).await?;
     let result = |answer| match answer {
         Ok(done) => EnqueueResult::Added(to::enqueued(&done)),
         Err(error) => EnqueueResult::Refused(ItemError { error }),
     };
+    // A retry may complete an early part, and replay a later one.
+    let view = views.into_iter().max_by_key(|group| (group.is_sealed, group.counts.total));
     let group = shown(&app, view.ok_or_else(|| Failure::unexpected(&"a map without a part"))?);
     Ok(reply::json(&EnqueueMapReply { group, results: answers.into_iter().map(result).collect() }))
 }
