@@ -337,3 +337,47 @@ async fn failure_237_the_request_that_started_a_session_finds_it_wherever_it_is(
         server.post("/v1/sessions", &start).await.problem(ErrorCode::WaitCancelled);
     }
 }
+
+#[tokio::test]
+async fn failure_225_a_dequeue_that_was_cancelled_before_the_partitioning_takes_nothing() {
+    let server = shop().await;
+    let items: Vec<_> = (0..30).map(|tenant| json!({"key_values": {"tenant": tenant}})).collect();
+    server.post("/v1/queues/q/items/batch", &json!({"items": items})).await.ok(200);
+    let requests: Vec<_> = (0..10).map(|id| json!({"request_id": id.to_string()})).collect();
+    for request in &requests {
+        server.post("/v1/requests/cancel", request).await.ok(200);
+    }
+    server.partition("tenant", 4).await;
+    for request in &requests {
+        server.post("/v1/queues/q/dequeue", request).await.problem(ErrorCode::WaitCancelled);
+    }
+}
+
+#[tokio::test]
+async fn failure_240_a_resent_dequeue_joins_the_batch_that_it_is_collecting() {
+    for wait_ms in [0, HOUR_MS] {
+        let server = shop().await;
+        server.partition("tenant", 4).await;
+        let add = async |tenants: &[u32]| {
+            let items: Vec<_> = tenants.iter().map(|tenant| json!({"key_values": {"tenant": tenant}})).collect();
+            server.post("/v1/queues/q/items/batch", &json!({"items": items})).await.ok(200);
+        };
+        let dequeue = json!({"request_id": "a dequeue of a whole batch", "max_items": 50, "batch_wait_ms": 2_000, "wait_ms": wait_ms});
+        let headers = [("content-type", "application/json"), ("prefer", "wait=1")];
+        let ask = || server.send(http::Method::POST, "/v1/queues/q/dequeue", &headers, dequeue.to_string());
+        add(&[0, 0]).await;
+        ask().await.problem(ErrorCode::StillWaiting);
+        add(&[1, 2, 3, 4, 5, 6, 7, 8]).await;
+        ask().await.problem(ErrorCode::StillWaiting);
+        server.clock.advance(2_000);
+        let taken = loop {
+            let reply = ask().await;
+            if reply.status != 202 {
+                break reply.ok(200);
+            }
+        };
+        let items = taken["items"].as_array().unwrap();
+        assert_eq!(items.iter().filter(|item| item["key_values"]["tenant"] == 0).count(), 2, "{taken}");
+        assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["in_flight"], items.len());
+    }
+}

@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use willow_core::{
-    Command, Feature, Outcome, Refusal, id_of,
+    Command, Feature, Outcome, PartOf, Refusal, id_of,
     partition::{
         Anchor, FindWork, FoundWork, HashRange, MappedPartition, PartitionError, PartitionMap, PartitionOutcome, Route,
         ValueHash,
@@ -159,8 +159,10 @@ impl Search<'_> {
     async fn try_first(&mut self, anchor: MappedPartition) -> Result<Option<(Outcome, Receipt)>> {
         let (router, first) = (self.router, self.partitions[0]);
         if self.call.request.is_some_and(|id| !id.is_unnamed()) {
-            match self.record_in(anchor).await? {
-                Some(taken) if anchor == first => return Ok(unless_empty(taken)),
+            // A retry must be able to join a batch that is being collected, so that has a record of its own.
+            let how = if anchor == first && self.dequeue.batch.is_none() { Anchor::Take } else { Anchor::Record };
+            match self.record_in(anchor, how).await? {
+                Some(taken) if how == Anchor::Take => return Ok(unless_empty(taken)),
                 Some((_, receipt)) => receipt.received(),
                 None => return Box::pin(self.repeats.repeat()).await,
             }
@@ -169,14 +171,13 @@ impl Search<'_> {
     }
 
     /// `None` if the request may be a retry.
-    async fn record_in(&self, anchor: MappedPartition) -> Result<Option<(Outcome, Receipt)>> {
+    async fn record_in(&self, anchor: MappedPartition, how: Anchor) -> Result<Option<(Outcome, Receipt)>> {
         let router = self.router;
         if router.outage(anchor.space).is_some() {
             return if router.has_long_outage(anchor.space) { Ok(None) } else { Err(PartitionError::Paused.into()) };
         }
-        let how = if anchor == self.partitions[0] { Anchor::Take } else { Anchor::Record };
         let route = Route { expects: whole(anchor).1, records_empty: true, anchor: Some(how), ..Route::default() };
-        match router.propose(anchor.space, Some(route), &self.call.part(Part::FirstChoice), self.at_once()).await {
+        match router.propose(anchor.space, Some(route), &self.attempt(Part::FirstChoice), self.at_once()).await {
             Ok((Outcome::Partition(PartitionOutcome::Repeated), receipt)) => {
                 receipt.received();
                 Ok(None)
@@ -187,13 +188,39 @@ impl Search<'_> {
         }
     }
 
+    /// The call for an attempt that does not wait. A cancellation from before the partitioning knows only the id of the whole request.
+    fn attempt(&self, part: Part) -> Call {
+        let mut attempt = self.call.part(part);
+        if self.map.old_requests_until_ms > self.router.node.log_time_ms() {
+            let request = self.call.request.filter(|id| !id.is_unnamed());
+            attempt.caller = attempt.caller.in_part(PartOf::of(request, attempt.caller.part_of, false));
+        }
+        attempt
+    }
+
+    /// Joins an earlier attempt that is still collecting its batch in one of these partitions.
+    async fn join_batch(&mut self, found: &[(MappedPartition, FoundWork)]) -> Result<Option<(Outcome, Receipt)>> {
+        let requests = self.call.part(Part::OtherChoice).request.into_iter().collect();
+        let find = FindWork { queue: id_of(&self.dequeue.queue), requests, poll: None };
+        for (partition, _) in found.iter().filter(|(_, work)| work.is_waiting) {
+            let attempt = self.router.read(whole(*partition), find.clone()).await;
+            let attempt = self.unless_unavailable(*partition, attempt)?;
+            if attempt.is_some_and(|it| it.is_waiting || !it.answered.is_empty())
+                && let Some(taken) = self.try_partition(*partition).await?
+            {
+                return Ok(Some(taken));
+            }
+        }
+        Ok(None)
+    }
+
     fn at_once(&self) -> Command {
         Dequeue { wait_ms: 0, ..self.dequeue.clone() }.into()
     }
 
     /// Takes what a partition has now. `None` if that is nothing, or if it cannot serve at the moment.
     async fn try_partition(&mut self, partition: MappedPartition) -> Result<Option<(Outcome, Receipt)>> {
-        let taken = self.router.send(whole(partition), &self.call.part(Part::OtherChoice), self.at_once()).await;
+        let taken = self.router.send(whole(partition), &self.attempt(Part::OtherChoice), self.at_once()).await;
         let Some(taken) = self.unless_unavailable(partition, taken)?.and_then(unless_empty) else { return Ok(None) };
         Box::pin(self.repeats.confirm(taken)).await.map(Some)
     }
@@ -242,6 +269,11 @@ impl Search<'_> {
             // Another attempt may have taken items meanwhile.
             if found.iter().any(|(_, work)| !work.first_items.is_empty())
                 && let Some(taken) = Box::pin(self.repeats.repeat()).await?
+            {
+                return Ok(taken);
+            }
+            if self.dequeue.batch.is_some()
+                && let Some(taken) = Box::pin(self.join_batch(&found)).await?
             {
                 return Ok(taken);
             }
