@@ -118,7 +118,7 @@ impl Hider<'_> {
         }
     }
 
-    /// A heartbeat renews everything that the session holds. A caller who has lost the right to some of it must not keep it.
+    /// A heartbeat or a new lease renews all that the session holds. A caller who has lost the right to some of it must not keep it.
     fn session(&mut self, session: &mut SessionId) {
         if self.0(Target::Session(*session)) {
             *session = SessionId(NOWHERE.to_u128());
@@ -128,7 +128,8 @@ impl Hider<'_> {
     fn in_locker(&mut self, command: &mut locker::Command) {
         use locker::Command as C;
         match command {
-            C::HeartbeatSession(it) => self.session(&mut it.session),
+            C::HeartbeatSession(locker::HeartbeatSession { session })
+            | C::Acquire(locker::Acquire { session: Some(session), ttl_ms: Some(_), .. }) => self.session(session),
             C::HeartbeatLock(it) => {
                 self.id(&mut it.lock, Target::Lock);
                 self.session(&mut it.session);

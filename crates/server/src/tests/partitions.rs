@@ -381,3 +381,23 @@ async fn failure_240_a_resent_dequeue_joins_the_batch_that_it_is_collecting() {
         assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["in_flight"], items.len());
     }
 }
+
+#[tokio::test]
+async fn failure_241_a_retried_acquire_does_not_report_a_lock_that_was_taken_away() {
+    for is_partitioned in [false, true] {
+        let server = shop().await;
+        if is_partitioned {
+            server.partition("tenant", 2).await;
+        }
+        let acquire = json!({"request_id": "1", "key_values": {"tenant": 1}});
+        let first = server.post("/v1/locks", &acquire).await.ok(200);
+        assert_eq!(server.post("/v1/locks", &acquire).await.ok(200)["locks"], first["locks"]);
+        let lock = format!("/v1/locks/{}", first["locks"][0]["lock"].as_str().unwrap());
+        let (path, renew) = (format!("{lock}/heartbeat"), json!({"request_id": "2", "session": first["session"]}));
+        server.post(&path, &renew).await.ok(200);
+        server.delete(&lock).await.ok(200);
+        server.post("/v1/locks", &json!({"key_values": {"tenant": 1}})).await.ok(200);
+        server.post("/v1/locks", &acquire).await.problem(ErrorCode::LockNotHeld);
+        server.post(&path, &renew).await.problem(ErrorCode::LockNotHeld);
+    }
+}

@@ -332,9 +332,10 @@ fn calls_of<'a>(
     let Operation { action, outcome, .. } = operation;
     match (action, outcome) {
         // A retry gets this response if the original grant has ended in the meantime.
-        (Action::Acquire { .. }, Outcome::Ok(_) | Outcome::Unknown(_) | Outcome::Refused(Refusal::SessionExpired)) => {
-            grants_of(operation, issued)
-        }
+        (
+            Action::Acquire { .. },
+            Outcome::Ok(_) | Outcome::Unknown(_) | Outcome::Refused(Refusal::SessionExpired | Refusal::NotHeld),
+        ) => grants_of(operation, issued),
         (Action::Acquire { locks, session, .. }, Outcome::Refused(Refusal::Held)) => match &locks[..] {
             [(lock, Mode::Exclusive)] if !mixed.contains(&**lock) => {
                 vec![(&**lock, Call::Held { session: session.clone() })]

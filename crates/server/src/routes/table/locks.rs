@@ -35,7 +35,7 @@ endpoints! { "locks"
         answers: [200 "The locks were acquired" AcquireReply],
         errors: [
             OutOfBounds, InvalidKeyValues, ReservedKey, DuplicateLock, LockHeld, LockModeMismatch, LockUpgradeDeadlock,
-            TooManyLocks, SessionExpired, WaitCancelled, StillWaiting, TooManyWaiters,
+            TooManyLocks, SessionExpired, LockNotHeld, WaitCancelled, StillWaiting, TooManyWaiters,
         ],
     }
 

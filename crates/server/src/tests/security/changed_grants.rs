@@ -375,6 +375,10 @@ async fn failure_218_the_cancellation_of_a_session_frees_no_lock_that_is_out_of_
         for tenant in ["a", "b"] {
             let session = team.post("/v1/sessions", &json!({"request_id": tenant})).await.ok(201)["session"].take();
             team.post("/v1/locks", &json!({"key_values": {"tenant": tenant}, "session": session})).await.ok(200);
+            for numbers in [0..50, 50..100] {
+                let locks: Vec<_> = numbers.map(|n| json!({"key_values": {"tenant": tenant, "n": n}})).collect();
+                team.post("/v1/locks", &json!({"locks": locks, "session": session})).await.ok(200);
+            }
         }
         team.post("/v1/queues/q/dequeue", &json!({"request_id": "empty"})).await.ok(200);
         team.grant(&["a"]).await;
@@ -423,4 +427,19 @@ async fn failure_230_one_forbidden_item_refuses_a_batch_of_several_entries() {
     let map = json!({"key_values": {"tenant": "a"}, "total": 2, "items": items});
     team.post("/v1/queues/q/maps", &map).await.problem(ErrorCode::Forbidden);
     assert_eq!(counts(&guarded).await["waiting"], 0);
+}
+
+#[tokio::test]
+async fn failure_242_an_acquire_renews_no_lock_that_is_out_of_scope() {
+    let guarded = shop(false).await;
+    let team = Identity::with(&guarded, &["a", "b"]).await;
+    let locks = ["a", "b"].map(|tenant| json!({"key_values": {"tenant": tenant}}));
+    let session = team.post("/v1/locks", &json!({"locks": locks, "ttl_ms": 60_000})).await.ok(200)["session"].take();
+    let mut acquire = json!({"key_values": {"tenant": "a", "n": 1}, "session": session, "ttl_ms": 60_000});
+    team.post("/v1/locks", &acquire).await.ok(200);
+    team.grant(&["a"]).await;
+    acquire["ttl_ms"] = 3_600_000.into();
+    team.post("/v1/locks", &acquire).await.problem(ErrorCode::SessionExpired);
+    acquire["ttl_ms"] = Value::Null;
+    assert!(team.post("/v1/locks", &acquire).await.ok(200)["expires_in_ms"].as_u64().unwrap() < 61_000);
 }
