@@ -151,6 +151,11 @@ impl Dedup {
         }
     }
 
+    /// How long ago the answer to a request was recorded.
+    pub(crate) fn age_ms(&self, id: RequestId, now_ms: u64) -> Option<u64> {
+        Some(expires_ms(id, now_ms).saturating_sub(self.records.by_key(&id)?.expires_ms))
+    }
+
     pub(crate) fn is_cancelled(&self, whole: PartOf) -> bool {
         self.records.by_key(&whole.request).is_some_and(Record::is_cancellation)
     }
@@ -434,12 +439,13 @@ impl Record {
         }
     }
 
-    /// The session, counter or items that the answer has granted. A retry and a cancellation need them in the same partition.
+    /// The session, counter, items or map that the answer is about. A retry and a cancellation need them in the same partition.
     pub(crate) fn granted(&self) -> Vec<willow_model::Id> {
         let Answer::Known(bytes) = &self.answer else { return Vec::new() };
         match RecordedAnswer::decode(bytes) {
             RecordedAnswer::Whole(outcome) => match *outcome {
                 Outcome::Lock(crate::locker::Outcome::Acquired(it)) => vec![willow_model::Id::from_u128(it.session.0)],
+                Outcome::Queue(queue::Outcome::MapEnqueued(map)) => vec![map.0.id],
                 _ => Vec::new(),
             },
             RecordedAnswer::Incremented { counter, .. } => vec![counter.id()],

@@ -293,8 +293,8 @@ impl Queues {
         tasks::continue_group_task(self, slot, limiter, cx)
     }
 
-    pub(crate) fn has_group(&self, key_values: &KeyValues) -> bool {
-        self.item_groups.find(key_values).is_ok()
+    pub(crate) fn group_age_ms(&self, key_values: &KeyValues, now_ms: u64) -> Option<u64> {
+        Some(self.item_groups.find(key_values).ok()?.1.view(Vec::new(), now_ms).age_ms)
     }
 
     pub(crate) fn delete_groups(&mut self, cx: &mut Context) {

@@ -275,10 +275,12 @@ impl Space {
     pub(crate) fn may_complete_map(&self, request: &Request, recorded: &RecordedAnswer) -> bool {
         let RecordedAnswer::Whole(outcome) = recorded else { return false };
         let Outcome::Queue(queue::Outcome::MapEnqueued(map)) = &**outcome else { return false };
-        let (group, results) = &**map;
+        let ((group, results), now_ms) = (&**map, self.cx.now_ms);
+        // One that is younger than the answer is another group with the same key values.
+        let has_group = || self.queues.group_age_ms(&group.key_values, now_ms) >= self.dedup.age_ms(request.id, now_ms);
         self.cx.has(Feature::AddedGrants)
             && results.iter().any(Result::is_err)
-            && self.queues.has_group(&group.key_values)
+            && has_group()
             && !request.part_of.is_some_and(|whole| self.dedup.is_cancelled(whole))
     }
 

@@ -162,6 +162,9 @@ async fn failure_236_an_incomplete_map_is_replayed_once_its_group_is_gone() {
         lift_limit(&server).await;
         assert_eq!(results(&server, path, &map(1)).await, ["created", "BACKLOG_FULL"]);
         server.post("/v1/item-groups/get", &group).await.problem(ErrorCode::ItemGroupNotFound);
+        server.clock.advance(10);
+        assert!(server.post("/v1/item-groups", &group).await.status.is_success());
+        assert_eq!(results(&server, path, &map(1)).await, ["created", "BACKLOG_FULL"], "that is another group");
         for _ in 0..2 {
             assert_eq!(results(&server, path, &map(2)).await[1], "created");
         }
@@ -213,4 +216,15 @@ async fn failure_239_a_retry_completes_an_ordered_batch_after_a_transient_error(
     assert_eq!(results(&server, BATCH, &batch).await, ["created", "NO_LEADER", "NO_LEADER", "NO_LEADER"]);
     assert_eq!(results(&server, BATCH, &batch).await, ["created"; 4]);
     assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["waiting"], 4);
+}
+
+#[tokio::test]
+async fn a_retry_completes_a_map_after_its_space_was_partitioned() {
+    let server = shop(false, false).await;
+    let (path, items) = ("/v1/queues/q/maps", [item(1, "a", 1), item(1, "full", 1)]);
+    let map = json!({"request_id": "1", "key_values": {"tenant": 1}, "total": 2, "items": items});
+    assert_eq!(results(&server, path, &map).await, ["created", "BACKLOG_FULL"]);
+    lift_limit(&server).await;
+    server.partition("tenant", 2).await;
+    assert_eq!(results(&server, path, &map).await, ["duplicate", "created"]);
 }
