@@ -243,6 +243,8 @@ pub const OVERRIDES_PER_RULE: u64 = in_tests(40, 20_000) as u64;
 pub const SHARES_PER_RULE: usize = in_tests(8, 64);
 /// How long work can still use borrowed capacity after its owner needs it, in ms. It is enough to save what the work has done.
 pub const GIVE_BACK_MS: u64 = 30_000;
+/// Waiters of a share for which borrowers are preempted at the same time. Each renewal of a borrower looks at them.
+pub const RECLAIMED_AT_ONCE: usize = 64;
 /// Different sets of keys that rules may have, and the same number for overrides. Each key counts with its value or
 /// with `any`. A counter matches at most one rule of each set, so this limits the work of an increment: about 0.2 µs
 /// per set.

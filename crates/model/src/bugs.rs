@@ -302,6 +302,10 @@ pub enum Bug {
     CrowdedOutHoldBlocks,
     /// Limiter: a request within a guarantee is not found behind 16 larger ones of its share.
     ShareHiddenByLargeWaiters,
+    /// Limiter: borrowers are preempted for a request that has to wait behind a larger one of its share.
+    PreemptsBehindLargerRequest,
+    /// Queue: of the blocked channels of a share, only one at a time asks for its capacity.
+    ClosedSetHidesOwners,
     /// Lender: waiters that have lost a loan go first for ever, so a stream of them starves all other partitions.
     StarvingWaitersAlwaysFirst,
     /// Limiter: a void loan is not renewed for a starving waiter while that waits for another limit.

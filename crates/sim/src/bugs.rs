@@ -165,6 +165,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::OwnShareBlocksReservation
         | Bug::CrowdedOutHoldBlocks
         | Bug::ShareHiddenByLargeWaiters
+        | Bug::PreemptsBehindLargerRequest
+        | Bug::ClosedSetHidesOwners
         | Bug::StarvingWaitersAlwaysFirst
         | Bug::ReservedLoanStaysVoid
         | Bug::CopyLosesPosition

@@ -5,7 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use willow_model::KeyValues;
+use willow_model::{
+    KeyValues,
+    bugs::{self, Bug},
+};
 
 use super::{claim::Denied, fairness::NEWCOMER, reclaimed::Need};
 use crate::{
@@ -19,10 +22,8 @@ use crate::{
             target::{AppliedLimit, Target},
         },
     },
+    limits::RECLAIMED_AT_ONCE,
 };
-
-/// Waiters of each share that are looked at to find out how much is needed.
-const NEEDED_BY: usize = 64;
 
 /// Goes through the items for which waiting claims stand, as long as consumers wait for them. The first call for a claim is about the
 /// item that it waits for, and each later one about the item behind. Returns what the item counts.
@@ -46,9 +47,17 @@ impl Limiter {
         let (mut needed, mut fitting, mut planned) = (0_u64, Vec::new(), Planned::new());
         for of_share in self.share_buckets(bucket).map(|slot| self.buckets.get(slot)) {
             let Some(share) = self.share_in_use(of_share, borrower.now_ms) else { continue };
-            let (mut rest, mut waiters) = (share.rest(), Vec::new());
-            for slot in share.line.into_iter().flat_map(|line| line.blocked_here.values()).take(NEEDED_BY) {
+            let (mut rest, mut waiters, mut is_stopped) = (share.rest(), Vec::new(), false);
+            for slot in share.line.into_iter().flat_map(|line| line.blocked_here.values()).take(RECLAIMED_AT_ONCE) {
                 let (waiter, amount) = (self.waiter(*slot), self.wanted(*slot, bucket.limit));
+                // It will be the first of its share without being entitled, and so nobody behind it is.
+                is_stopped = amount > rest
+                    && amount <= share.guarantee
+                    && !counts_all
+                    && !bugs::is_on(Bug::PreemptsBehindLargerRequest);
+                if is_stopped {
+                    break;
+                }
                 if amount <= rest
                     && let Some(more) = self.plan_start((waiter, &waiter.demand()), borrower, &planned, work)
                     && (counts_all || waiter.kind != WaiterKind::Claim || next_item(waiter.id, work).is_some())
@@ -61,6 +70,8 @@ impl Limiter {
                     return Some(Vec::new());
                 }
             }
+            // Their further items would stand behind that waiter, too.
+            waiters.retain(|_| !is_stopped);
             fitting.push(((of_share.limit, share.rest()), rest, waiters));
         }
         // All waiters come before the further items of one of them.
@@ -109,7 +120,10 @@ impl Limiter {
             let fits = if is_freed(&applied) {
                 terms.could_fit(sum)
             } else {
-                applied.allowance > 0 && terms.fits(self.used(applied), sum)
+                let reserved = self.reserved_under(&target, applied, waiter.id).amount;
+                applied.allowance > 0
+                    && terms.fits(self.used(applied) + reserved, sum)
+                    && !self.is_behind(&target, applied, waiter.id)
             };
             fits.then_some((bucket, sum))
         };
@@ -140,7 +154,7 @@ impl Limiter {
     /// as many claims wait all the same as the guarantee covers.
     fn lasting_obstacle(&self, target: &Target, lent: AppliedLimit, age: WaiterId) -> Option<AppliedLimit> {
         let share = self.share_used_by(target, lent.limit)?;
-        let older = share.line.into_iter().flat_map(|line| line.blocked_here.range(..age)).take(NEEDED_BY);
+        let older = share.line.into_iter().flat_map(|line| line.blocked_here.range(..age)).take(RECLAIMED_AT_ONCE);
         let waiting = older.map(|(_, slot)| self.wanted(*slot, lent.limit)).fold(lent.requested, u64::saturating_add);
         self.obstacles(target, age)
             .find(|it| waiting > share.rest() || it.begun.is_some() || self.used(*it) <= share.used)
@@ -182,7 +196,7 @@ impl Limiter {
         let share = self.share_of(&target, blocked_by.limit)?;
         let LimitRef::Override(of) = share.limit else { return None };
         let line = share.bucket.and_then(|share| self.buckets.get(share).line.as_deref());
-        let waiters = line.into_iter().flat_map(|line| line.blocked_here.values()).take(NEEDED_BY);
+        let waiters = line.into_iter().flat_map(|line| line.blocked_here.values()).take(RECLAIMED_AT_ONCE);
         // Those that may wait in vain must not use up the guarantee.
         let can_reclaim = self.can_reclaim(&target, blocked_by);
         let counts = |slot: &&_| {

@@ -15,7 +15,7 @@ use super::{
     blocked_lists::awaited_by,
     limit_turns::note_blocked,
     oversized_items::set_aside_next_item,
-    owners::want_back,
+    owners::{try_next_owner, want_back},
     picker::Picker,
     waiting_claims::{claim_of, join_wait_queue, note_blocking_limit},
 };
@@ -67,6 +67,7 @@ pub(super) fn hold_back(
     };
     cx.work.spend(DENIED);
     queues.blocked_sets.count_denial();
+    let mut begins_to_reclaim = false;
     if let BlockedBy::Limit { bucket, weight } = &mut blocked_by {
         if set_aside_next_item(queues, slot, limiter, cx) {
             return false;
@@ -77,7 +78,9 @@ pub(super) fn hold_back(
             note_blocked(queues, *bucket, *weight, picker, cx);
         }
         note_limit(queues, (slot, (*bucket, *weight)), picker, limiter, cx);
+        let had_claim = claim_of(queues, slot).is_some();
         want_back(queues, slot, limiter, cx);
+        begins_to_reclaim = !had_claim && claim_of(queues, slot).is_some();
         if cx.has(Feature::BestItemFirst) && !keeps_weight && !may_wait_by_weight(queues, slot, (*bucket, *weight)) {
             let is_full = |limiter: &Limiter, cx: &Context| !limiter.has_capacity(*bucket, 1, cx.now_ms);
             if !is_full(limiter, cx) && claim_of(queues, slot).is_none() && queues.waiting_claims.has_room_in_turn() {
@@ -89,6 +92,9 @@ pub(super) fn hold_back(
         }
     }
     queues.block_channel(slot, blocked_by, limiter);
+    if let Some(picker) = picker.filter(|_| begins_to_reclaim) {
+        try_next_owner(queues, (slot, blocked_by), picker, limiter, cx);
+    }
     if queues.channel_row(slot).limit_history.as_ref().is_some_and(|history| history.passed_by.is_some()) {
         queues.waiting_claims.update(&mut queues.channels, slot, |history| history.passed_by = None);
     }

@@ -12,23 +12,29 @@
 
 use std::sync::Arc;
 
-use willow_model::{Key, reserved};
+use willow_model::{
+    Key,
+    bugs::{self, Bug},
+    reserved,
+};
 use willow_query::{Filter, Op, Query};
 
 use super::{
+    channel_order::ChannelOrder,
     pick_channel::pick_channel,
-    picker::{Pick, Picker},
-    waiting_claims::join_wait_queue,
+    picker::{Pick, Picker, wants},
+    waiting_claims::{claim_of, join_wait_queue},
 };
 use crate::{
     Context, Feature,
     ids::Selector,
     limiter::Limiter,
+    limits,
     queue::{
         PauseKind, Queues,
         state::{
             pauses::pause_of,
-            rows::{Channel, QueueRow},
+            rows::{BlockedBy, Channel, QueueRow},
         },
     },
     table::Slot,
@@ -150,4 +156,31 @@ pub(super) fn want_back(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut 
     if let Some(bucket) = limiter.is_lent_out(&queues.counter_of(slot), &queues.demand_of(slot), cx) {
         join_wait_queue(queues, slot, bucket, limiter, cx);
     }
+}
+
+/// A channel has begun to wait for borrowers, and has closed its set. That hides the others in it, which the same worker may wait for. So
+/// the next one is tried, too, until enough have a claim.
+pub(super) fn try_next_owner(
+    queues: &mut Queues,
+    (slot, set): (Slot<Channel>, BlockedBy),
+    picker: &Picker<'_>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    if !cx.has(Feature::BestItemFirst)
+        || picker.dequeue.wait_ms == 0
+        || picker.queue != queues.channel_row(slot).queue
+        || !limiter.may_preempt(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms)
+        || bugs::is_on(Bug::ClosedSetHidesOwners)
+    {
+        return;
+    }
+    let state = queues.state(picker.queue);
+    let members = state.pools.blocked_set(set).into_iter().flat_map(|set| set.in_order(ChannelOrder::Oldest));
+    let next = members.take(limits::RECLAIMED_AT_ONCE).find(|other| {
+        let has_claim = claim_of(queues, *other).is_some();
+        cx.work.spend(if has_claim { 1 } else { picker.row_cost });
+        !has_claim && wants(&queues.channels, state, picker, *other)
+    });
+    next.into_iter().for_each(|next| queues.unblock_channel(next, limiter));
 }

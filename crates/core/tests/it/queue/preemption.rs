@@ -10,6 +10,7 @@ use willow_model::bugs::{self, Bug};
 
 use super::{
     contention::{Workers, add_share_of, limited_to, orders},
+    other_contenders::waiting_increment,
     polls::gets_item,
 };
 use crate::support::{
@@ -342,4 +343,80 @@ fn the_usage_above_a_lowered_limit_is_preempted_at_once_too() {
     add_own(&mut bench, "", 1, 1);
     bench.wait(request(OWNER, 1, HOUR_MS));
     assert_eq!(preempted(&mut bench, &running).len(), 4);
+}
+
+/// How many borrowers are preempted for waiting increments of these amounts, if their owner uses 1 of its 6.
+fn preempted_for_increments(amounts: &[u64]) -> usize {
+    let mut bench = limited_to(10);
+    let mut running = lend(&mut bench, BORROWER);
+    bench.ack(&running.remove(0));
+    for &amount in [1].iter().chain(amounts) {
+        bench
+            .apply(Increment { key_values: kv("pool=db team=o"), amount, ..waiting_increment() })
+            .expect("it may wait");
+    }
+    preempted(&mut bench, &running).len()
+}
+
+#[test]
+fn failure_243_nobody_is_preempted_for_a_request_that_waits_behind_a_larger_one_of_its_share() {
+    for (amounts, expected) in [(&[6, 1][..], 0), (&[1, 6, 1], 1), (&[3, 3, 1], 3), (&[7, 1], 1)] {
+        assert_eq!(preempted_for_increments(amounts), expected, "{amounts:?}");
+    }
+    bugs::switch(Some(Bug::PreemptsBehindLargerRequest));
+    let in_vain = preempted_for_increments(&[6, 1]);
+    bugs::switch(None);
+    assert_eq!(in_vain, 1);
+}
+
+/// How many borrowers are preempted in each round, for an owner with one item in each of 600 channels, and one worker for all of them.
+fn rounds_of_reclaiming() -> Vec<usize> {
+    let mut bench = limited_to(650);
+    add_share_of(&mut bench, "team=o", 600);
+    let mut running = Vec::new();
+    for _ in 0..13 {
+        bench.try_enqueue(vec![item("pool=db site=a team=b", "borrowed"); 50]);
+        running.extend(bench.take(request(BORROWER, 50, 0)));
+    }
+    add_own(&mut bench, "", 600, 600);
+    let (mut rounds, mut is_waiting) = (Vec::new(), false);
+    while rounds.len() < 20 && running.len() > 50 {
+        while !is_waiting {
+            is_waiting = matches!(bench.apply(request(OWNER, 1000, HOUR_MS)), Ok(Outcome::Waiting(_)));
+            bench.logged.finish_jobs();
+            is_waiting &= bench.logged.take_resolved().is_empty();
+        }
+        bench.logged.pass(2500);
+        let ending = preempted(&mut bench, &running);
+        running.retain(|it| !ending.contains(it));
+        rounds.push(ending.len());
+        bench.logged.call(queue::Ack { queue: q(), items: ending.iter().map(of).collect() });
+        bench.logged.finish_jobs();
+        is_waiting &= bench.logged.take_resolved().is_empty();
+    }
+    rounds
+}
+
+#[test]
+fn failure_244_a_share_with_many_channels_reclaims_its_guarantee_at_an_even_pace() {
+    let rounds = rounds_of_reclaiming();
+    assert!(rounds.iter().sum::<usize>() == 600 && rounds.len() <= 10, "{rounds:?}");
+    bugs::switch(Some(Bug::ClosedSetHidesOwners));
+    let rounds = rounds_of_reclaiming();
+    bugs::switch(None);
+    assert_eq!(rounds.last(), Some(&1), "{rounds:?}");
+}
+
+#[test]
+fn failure_243_nobody_is_preempted_while_another_limit_of_the_owner_serves_an_earlier_waiter() {
+    for (amounts, expected) in [(&[1][..], 1), (&[1, 2], 0)] {
+        let mut bench = limited_to(10);
+        let running = lend(&mut bench, BORROWER);
+        bench.rule("site", "site=x", 2);
+        for &amount in amounts {
+            bench.apply(Increment { key_values: kv("site=x"), amount, ..waiting_increment() }).expect("it may wait");
+        }
+        bench.apply(Increment { key_values: kv("pool=db team=o site=x"), ..waiting_increment() }).expect("it waits");
+        assert_eq!(preempted(&mut bench, &running).len(), expected, "{amounts:?}");
+    }
 }
