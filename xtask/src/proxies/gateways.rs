@@ -119,7 +119,9 @@ impl Test<'_> {
             run("Willow is down", &gateway, &mut node, scenarios::outage)?;
             run("Willow is down, fail open", &open, &mut node, scenarios::outage)?;
             let mut node = Nodes::one(self.willow, Some(self.certificate))?;
-            run("TLS", &Gateway::start(self, &node, Variant::Tls)?, &mut node, scenarios::browser_post)?;
+            let secure = Gateway::start(self, &node, Variant::Tls)?;
+            run("TLS", &secure, &mut node, scenarios::browser_post)?;
+            run("TLS under load", &secure, &mut node, scenarios::load)?;
         }
         let mut nodes = Nodes::three(self.willow)?;
         let gateway = Gateway::start(self, &nodes, Variant::Plain)?;
