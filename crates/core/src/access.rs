@@ -17,6 +17,7 @@ mod people;
 mod permission;
 mod reach;
 mod scope;
+mod takeover;
 mod token;
 mod token_uses;
 mod validate;

@@ -33,6 +33,10 @@ use crate::{
 
 pub(crate) use recorded_answer::{RecordedAnswer, enqueued};
 
+/// Without access control, a hash of the client's name stands where the number of an identity would. So larger numbers count as anonymous.
+/// If that errs, a wait is aborted once, or is left to its node to abort.
+const LEAST_CLIENT_HASH: IdentityNumber = IdentityNumber(1 << 16);
+
 /// A recorded request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
@@ -231,9 +235,11 @@ impl Dedup {
     }
 
     /// The waits of an identity.
-    pub(crate) fn waits_of(&self, identity: IdentityNumber) -> impl Iterator<Item = WaiterId> {
-        let begin = (identity, WaiterId::default());
-        self.waits.range(begin..).take_while(move |(of, _)| *of == identity).map(|(_, waiter)| *waiter)
+    pub(crate) fn waits_of(&self, identity: IdentityNumber, version: LogVersion) -> impl Iterator<Item = WaiterId> {
+        let from = |identity| self.waits.range((identity, WaiterId::default())..);
+        let is_anonymous = identity == IdentityNumber::ANONYMOUS && version.has(Feature::AddedGrants);
+        let hashed = is_anonymous.then(|| from(LEAST_CLIENT_HASH)).into_iter().flatten();
+        from(identity).take_while(move |(of, _)| *of == identity).chain(hashed).map(|(_, waiter)| *waiter)
     }
 
     /// Notes that no caller of this wait is known to be there.

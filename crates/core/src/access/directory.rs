@@ -10,7 +10,7 @@ use std::{
 
 use super::{
     AccessControl, Issuer, Token, TokenHash, TokenUse, has_value,
-    identity::{Identity, Right},
+    identity::{Identity, IdentityNumber, Right},
     token::Proof,
     token_uses::is_news,
 };
@@ -140,7 +140,10 @@ impl Directory {
     #[must_use]
     pub fn lost_rights_since(&self, older: &Self) -> Vec<Right> {
         let epochs: BTreeMap<_, _> = older.identities.iter().map(|it| (it.right.identity, it.right.epoch)).collect();
-        let has_lost = |right: &Right| epochs.get(&right.identity).is_some_and(|epoch| *epoch < right.epoch);
+        let has_lost = |right: &Right| match right.identity {
+            IdentityNumber::ANONYMOUS => !older.is_on,
+            identity => epochs.get(&identity).is_some_and(|epoch| *epoch < right.epoch),
+        };
         self.fences.iter().copied().filter(has_lost).collect()
     }
 }

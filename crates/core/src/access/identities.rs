@@ -202,7 +202,7 @@ impl AccessControl {
         self.identities.by_key(&name.into())
     }
 
-    /// The identities that have lost rights, and the rights that still count.
+    /// The identities that have lost rights, and the rights that still count. Callers without an identity have lost all.
     pub fn fences(&self) -> impl Iterator<Item = Right> {
         let last = self.last_number.by_key(&()).map_or(0, |last| last.0.0);
         let known: BTreeMap<_, _> = self.identities().map(|one| (one.right.identity, one.right)).collect();
@@ -211,6 +211,7 @@ impl AccessControl {
         rights
             .map(move |number| known.get(&number).copied().unwrap_or_else(|| deleted(number)))
             .filter(|right| right.epoch > 0)
+            .chain((self.is_on() && self.changes() > 0).then(|| deleted(IdentityNumber::ANONYMOUS)))
     }
 
     /// All issuers, in no particular order.
@@ -270,8 +271,17 @@ impl AccessControl {
 
     fn execute(&mut self, command: Command, now_ms: u64, version: LogVersion) -> Result<Option<Identity>, Error> {
         let identity = match command {
-            Command::Create(create) => self.create(create, now_ms)?,
-            Command::Update(update) => self.update(update, now_ms, version)?,
+            Command::Create(create) => {
+                let created = self.create(create, now_ms)?;
+                self.note_takeover(&created, &[], version);
+                created
+            }
+            Command::Update(update) => {
+                let before = self.identity(&update.name).map(|it| it.proofs.clone()).unwrap_or_default();
+                let updated = self.update(update, now_ms, version)?;
+                self.note_takeover(&updated, &before, version);
+                updated
+            }
             Command::AddToken { name, token, others_end_in_ms, by } => {
                 let others_end_ms = now_ms.saturating_add(others_end_in_ms);
                 self.add_token(name, token.made_at(now_ms), others_end_ms, Change { by, at_ms: now_ms }, version)?

@@ -32,6 +32,11 @@ pub(super) const TOKENS: usize = 2;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct IdentityNumber(pub u32);
 
+impl IdentityNumber {
+    /// Stands for the callers from before access control was enabled.
+    pub const ANONYMOUS: Self = Self(0);
+}
+
 /// The rights of an identity at some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Right {

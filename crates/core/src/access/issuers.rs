@@ -134,6 +134,9 @@ impl AccessControl {
         {
             self.revoke_signed_tokens(name, version);
         }
+        if self.issuers.by_key(name).is_none_or(has_other_tokens) {
+            self.issuers_behind(&issuer).iter().for_each(|other| self.revoke_signed_tokens(other, version));
+        }
         match self.issuers.slot(name) {
             Some(slot) => drop(self.issuers.remove(slot)),
             None if self.issuers.len() >= ISSUERS => {

@@ -25,7 +25,7 @@ impl Machine {
         if !self.default.fences.is_needed(right) {
             return Ok(Outcome::Cancelled { undone: false });
         }
-        let has_waits = |space: &Space| space.dedup.waits_of(right.identity).next().is_some();
+        let has_waits = |space: &Space| space.dedup.waits_of(right.identity, self.shared.version).next().is_some();
         let others = self.others.iter().filter(|(_, other)| has_waits(&other.space)).map(|(number, _)| *number);
         let spaces: Vec<_> = others.chain([SpaceNumber::DEFAULT]).collect();
         let mut left = if bugs::is_on(Bug::WaitOutlivesRights) { 0 } else { WAITS_ENDED };
@@ -41,7 +41,7 @@ impl Machine {
 impl Space {
     /// Ends waits of an identity, but at most this many. Returns their number.
     fn end_waits_of(&mut self, identity: IdentityNumber, most: usize) -> usize {
-        let waits: Vec<_> = self.dedup.waits_of(identity).take(most).collect();
+        let waits: Vec<_> = self.dedup.waits_of(identity, self.cx.version).take(most).collect();
         // A wait may have been started or retried with the new rights before the fence arrived. Its caller must try again.
         let may_retry = self.cx.has(Feature::AddedGrants);
         for waiter in &waits {

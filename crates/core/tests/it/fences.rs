@@ -2,11 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::collections::BTreeSet;
+
 use willow_core::access::{IdentityNumber, Right};
 use willow_core::locker::{Acquire, LockRequest, Mode};
 use willow_core::{
-    Batch, CallId, Command, Effect, Envelope, LogVersion, Machine, Outcome, Refusal, Reply, Request, SpaceNumber,
-    machine,
+    Batch, CallId, Command, Effect, Envelope, LogVersion, Machine, Outcome, Refusal, Reply, Request, RequestId,
+    SpaceNumber, machine,
 };
 use willow_model::{KeyValues, Origin};
 
@@ -82,4 +84,24 @@ fn many_waits_end_in_several_entries() {
     let (first, second) = (ended(&mut machine), ended(&mut machine));
     assert_eq!((first.0, first.1.len()), (Ok(Outcome::Cancelled { undone: true }), 500));
     assert_eq!((second.0, second.1.len()), (Ok(Outcome::Cancelled { undone: false }), 200));
+}
+
+#[test]
+fn failure_245_the_fence_of_anonymous_callers_ends_their_waits_and_no_others() {
+    let mut machine = Machine::new(LogVersion::NEWEST);
+    apply(&mut machine, 1, OLD, acquire(0)).0.unwrap();
+    assert!(matches!(apply(&mut machine, 2, OLD, acquire(9000)).0, Ok(Outcome::Waiting(_))));
+    let named = |client| Request::new(RequestId::of(client, "1").unwrap(), &acquire(9000), CallId::first(3));
+    let mut expected = BTreeSet::new();
+    for request in [named(None), named(Some("a client")), Request::unnamed(4, CallId::first(4), None)] {
+        let envelope =
+            Envelope { space: SpaceNumber::DEFAULT, request_id: Some(request), entropy: 3, command: acquire(9000) };
+        let applied = machine.apply(Batch { time_ms: 1, envelopes: vec![envelope] });
+        let Ok(Outcome::Waiting(waiter)) = applied.replies[0] else { panic!("it must wait") };
+        expected.insert(waiter);
+    }
+    let (_, effects) = fence(&mut machine, Right { identity: IdentityNumber::ANONYMOUS, epoch: 0 }.deleted());
+    let ended =
+        effects.iter().filter_map(|it| if let Effect::Resolve { waiter, .. } = it { Some(*waiter) } else { None });
+    assert_eq!(ended.collect::<BTreeSet<_>>(), expected);
 }

@@ -1,4 +1,4 @@
-use super::super::{Keys, Role};
+use super::super::{Directory, Keys, Role};
 use super::*;
 
 fn token(text: &str, ends_in_ms: Option<u64>) -> NewToken {
@@ -203,4 +203,55 @@ fn failure_224_only_narrower_claims_are_a_revocation() {
         let changed = access.apply(change, 0, LogVersion::NEWEST).unwrap().unwrap();
         assert_eq!(changed.right.epoch > 0, is_revocation, "{old:?} to {new:?}");
     }
+}
+
+/// Whether an identity with the first proof loses rights to a new one with this name and the second.
+fn is_taken_over(old: Proof, (name, new): (&str, Proof)) -> bool {
+    let mut access = with_two();
+    for (name, audience) in [("a-alike", "willow"), ("a-other", "other"), ("ci", "willow")] {
+        let (url, keys) = ("https://ci.example".into(), Keys::Set("{}".into()));
+        let issuer = Issuer { name: name.into(), url, audience: audience.into(), keys, provider: None };
+        access.apply(Command::PutIssuer(issuer), 0, LogVersion::NEWEST).unwrap();
+    }
+    for (name, proof) in [("m", old), (name, new)] {
+        access.apply(create_with(name, Role::Worker, vec![proof], None), 0, LogVersion::NEWEST).unwrap();
+    }
+    let right = access.identity("m").unwrap().right;
+    access.fences().any(|fence| fence == right)
+}
+
+#[test]
+fn failure_245_an_identity_loses_rights_if_another_may_take_its_callers() {
+    let of = |issuer: &str, name: &str, value: &str| Proof::Claims {
+        issuer: issuer.into(),
+        claims: [(name.into(), value.into())].into(),
+    };
+    let (sub, certificate) = (|value| of("ci", "sub", value), || Proof::Certificate("ops".into()));
+    for (old, new, expected) in [
+        (sub("job"), ("a", sub("job")), true),
+        (sub("job"), ("a", sub("j*")), true),
+        (sub("j*"), ("a", sub("job")), true),
+        (sub("j*"), ("a", sub("jo*")), true),
+        (sub("job"), ("a", of("ci", "repo", "shop")), true),
+        (sub("job"), ("z", of("a-alike", "sub", "job")), true),
+        (certificate(), ("z", certificate()), true),
+        (sub("job"), ("z", sub("job")), false),
+        (sub("job"), ("a", sub("other")), false),
+        (sub("job*"), ("a", sub("jo")), false),
+        (sub("job"), ("a", of("a-other", "sub", "job")), false),
+        (certificate(), ("a", certificate()), false),
+    ] {
+        assert_eq!(is_taken_over(old.clone(), new.clone()), expected, "{old:?} {new:?}");
+    }
+    willow_model::bugs::switch(Some(willow_model::bugs::Bug::TakeoverRaisesNoEpoch));
+    let is_noticed = is_taken_over(sub("job"), ("a", sub("job")));
+    willow_model::bugs::switch(None);
+    assert!(!is_noticed);
+}
+
+#[test]
+fn failure_245_callers_without_an_identity_lose_their_rights_with_the_first_one() {
+    let (off, on) = (Directory::of(&AccessControl::default()), Directory::of(&with_two()));
+    assert_eq!(on.lost_rights_since(&off), [Right { identity: IdentityNumber::ANONYMOUS, epoch: 0 }.deleted()]);
+    assert_eq!(on.lost_rights_since(&on), []);
 }

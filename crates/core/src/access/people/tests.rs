@@ -168,7 +168,7 @@ fn people_are_forgotten_with_their_provider() {
         let mut access = with_groups();
         enter(&mut access, "ann", &["reader"], "t");
         access.apply(change, 0, LogVersion::NEWEST).unwrap();
-        assert_eq!((by_token(&access, "t").is_some(), access.fences().count() == 0), (stays, stays));
+        assert_eq!((by_token(&access, "t").is_some(), access.fences().all(|it| it.identity.0 == 0)), (stays, stays));
     }
 }
 
