@@ -452,6 +452,7 @@ impl Record {
             RecordedAnswer::Whole(outcome) => match *outcome {
                 Outcome::Lock(crate::locker::Outcome::Acquired(it)) => vec![willow_model::Id::from_u128(it.session.0)],
                 Outcome::Queue(queue::Outcome::MapEnqueued(map)) => vec![map.0.id],
+                Outcome::Queue(queue::Outcome::MergeRefused(map)) => vec![map.0.id],
                 _ => Vec::new(),
             },
             RecordedAnswer::Incremented { counter, .. } => vec![counter.id()],

@@ -360,7 +360,7 @@ impl Space {
             self.refuse_deadlock(waiter);
         }
         self.follow_up();
-        reply
+        if let Ok(Outcome::Queue(queue::Outcome::MergeRefused(map))) = reply { Err(map.1.into()) } else { reply }
     }
 
     fn do_once(&mut self, request: &Request, command: Command) -> Reply {

@@ -44,6 +44,7 @@ use crate::{
     time_shift::TimeShift,
     types::{
         chain::{AwaitedItem, Need, Party},
+        item_group::ItemGroupView,
         journal::SettingsSnapshot,
         partition::PartitionError,
         payload::PayloadRef,
@@ -293,8 +294,8 @@ impl Queues {
         tasks::continue_group_task(self, slot, limiter, cx)
     }
 
-    pub(crate) fn group_age_ms(&self, key_values: &KeyValues, now_ms: u64) -> Option<u64> {
-        Some(self.item_groups.find(key_values).ok()?.1.view(Vec::new(), now_ms).age_ms)
+    pub(crate) fn group_now(&self, key_values: &KeyValues, now_ms: u64) -> Option<ItemGroupView> {
+        Some(self.item_groups.find(key_values).ok()?.1.view(Vec::new(), now_ms))
     }
 
     pub(crate) fn delete_groups(&mut self, cx: &mut Context) {

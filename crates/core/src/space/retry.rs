@@ -270,18 +270,20 @@ impl Space {
         if let Outcome::Response(bytes) = *outcome { Some(bytes) } else { None }
     }
 
-    /// Whether this answer has rejected members of a map whose group still exists. The group knows the others, so a retry adds only
-    /// what is missing, unless the request was cancelled.
+    /// Whether this answer has rejected members or the merge of a map whose group still exists. The group knows the others, so a retry adds
+    /// only what is missing. A cancellation prevents that only if the map has not begun.
     pub(crate) fn may_complete_map(&self, request: &Request, recorded: &RecordedAnswer) -> bool {
         let RecordedAnswer::Whole(outcome) = recorded else { return false };
-        let Outcome::Queue(queue::Outcome::MapEnqueued(map)) = &**outcome else { return false };
-        let ((group, results), now_ms) = (&**map, self.cx.now_ms);
+        let group = match &**outcome {
+            Outcome::Queue(queue::Outcome::MapEnqueued(map)) if map.1.iter().any(Result::is_err) => &map.0,
+            Outcome::Queue(queue::Outcome::MergeRefused(map)) => &map.0,
+            _ => return false,
+        };
+        let Some(group) = self.queues.group_now(&group.key_values, self.cx.now_ms) else { return false };
         // One that is younger than the answer is another group with the same key values.
-        let has_group = || self.queues.group_age_ms(&group.key_values, now_ms) >= self.dedup.age_ms(request.id, now_ms);
         self.cx.has(Feature::AddedGrants)
-            && results.iter().any(Result::is_err)
-            && has_group()
-            && !request.part_of.is_some_and(|whole| self.dedup.is_cancelled(whole))
+            && Some(group.age_ms) >= self.dedup.age_ms(request.id, self.cx.now_ms)
+            && (group.counts.total > 0 || !request.part_of.is_some_and(|whole| self.dedup.is_cancelled(whole)))
     }
 
     pub(crate) fn complete_map(&mut self, request: &Request, map: Command) -> Reply {

@@ -68,6 +68,8 @@ pub enum Outcome {
     RecordsChanged,
     /// The group of a map, and a result for each of the members in the command.
     MapEnqueued(Box<(ItemGroupView, Vec<Result<Enqueued, Error>>)>),
+    /// The members of a map were added, but its merge was refused. This is recorded like any effect, and the caller gets only the error.
+    MergeRefused(Box<(ItemGroupView, Error)>),
 }
 
 /// The result of enqueuing an item.

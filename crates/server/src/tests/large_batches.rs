@@ -181,8 +181,6 @@ async fn failure_238_a_map_whose_first_part_was_rejected_is_retried_as_a_whole()
         lift_limit(&server).await;
         if is_cancelled {
             server.post("/v1/requests/cancel", &json!({"request_id": "1"})).await.ok(200);
-            assert_eq!(results(&server, path, &map).await, ["BACKLOG_FULL", "created"]);
-            continue;
         }
         let shown = server.post(path, &map).await.ok(200)["group"].take();
         let stored = server.post("/v1/item-groups/get", &json!({"key_values": {"tenant": 1}})).await.ok(200);
@@ -227,4 +225,38 @@ async fn a_retry_completes_a_map_after_its_space_was_partitioned() {
     lift_limit(&server).await;
     server.partition("tenant", 2).await;
     assert_eq!(results(&server, path, &map).await, ["duplicate", "created"]);
+}
+
+#[tokio::test]
+async fn a_cancelled_map_that_has_not_begun_adds_nothing() {
+    let server = shop(false, false).await;
+    let (path, items) = ("/v1/queues/q/maps", [item(1, "full", 1)]);
+    let map = json!({"request_id": "1", "key_values": {"tenant": 1}, "total": 1, "items": items});
+    assert_eq!(results(&server, path, &map).await, ["BACKLOG_FULL"]);
+    lift_limit(&server).await;
+    server.post("/v1/requests/cancel", &json!({"request_id": "1"})).await.ok(200);
+    assert_eq!(results(&server, path, &map).await, ["BACKLOG_FULL"]);
+}
+
+#[tokio::test]
+async fn failure_246_a_map_whose_merge_was_refused_runs_its_members_once() {
+    for (is_partitioned, is_deleted) in [(false, false), (false, true), (true, false), (true, true)] {
+        let server = shop(is_partitioned, false).await;
+        let (path, group) = ("/v1/queues/q/maps", json!({"key_values": {"tenant": 1}}));
+        let (items, merge) = ([item(1, "a", 1)], json!({"queue": "q", "item": item(1, "full", 1)}));
+        let map = json!({"request_id": "1", "key_values": {"tenant": 1}, "total": 1, "items": items, "merge": merge});
+        server.post(path, &map).await.problem(ErrorCode::BacklogFull);
+        lift_limit(&server).await;
+        if is_deleted {
+            for change in ["cancel", "delete"] {
+                server.post(&format!("/v1/item-groups/{change}"), &group).await.ok(200);
+            }
+            server.post(path, &map).await.problem(ErrorCode::BacklogFull);
+            server.post("/v1/item-groups/get", &group).await.problem(ErrorCode::ItemGroupNotFound);
+        } else {
+            server.post("/v1/requests/cancel", &json!({"request_id": "1"})).await.ok(200);
+            assert_eq!(results(&server, path, &map).await, ["duplicate"]);
+            assert_eq!(server.post("/v1/item-groups/get", &group).await.ok(200)["sealed"], true);
+        }
+    }
 }

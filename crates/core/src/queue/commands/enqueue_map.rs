@@ -185,7 +185,12 @@ impl EnqueueMap {
                 }
                 (Some((queue, item)), None) => {
                     let queue = queues.active_queue(&queue)?;
-                    let added = enqueue_one(queues, queue, after_group(item, &key_values), limiter, cx)?;
+                    let added = match enqueue_one(queues, queue, after_group(item, &key_values), limiter, cx) {
+                        Err(error) if cx.has(Feature::AddedGrants) => {
+                            return Ok(Outcome::MergeRefused(Box::new((view, error))).into());
+                        }
+                        added => added?,
+                    };
                     set_merge(queues, slot, queues.queue_row(queue).name.clone(), added.item, limiter, cx);
                 }
                 (None, _) => {}
