@@ -43,6 +43,9 @@ use crate::{
 
 /// How long a call waits for news about the rights of its caller.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a request waits for the leader of the catalogue: as long as a command would.
+const CATALOGUE_TIMEOUT: Duration = Duration::from_secs(8);
+const CATALOGUE_POLL: Duration = Duration::from_millis(50);
 
 /// How many callers count facets at the same time. Each needs up to 9 MB for this.
 const CONCURRENT_FACET_COUNTS: usize = 4;
@@ -59,6 +62,8 @@ pub(crate) enum Source {
     /// It needs no leader, like a stale read.
     Replica,
     Leader,
+    /// It needs the catalogue, and no log refuses it after a revocation. So it waits for the catalogue before its caller is identified.
+    Catalogue,
 }
 
 /// What a node says about itself is never sent on, and an operator may need it to repair the node.
@@ -379,8 +384,26 @@ impl App {
             Source::Replica | Source::Leader => {
                 self.backend.catch_up_on_rights(source == Source::Replica).await.is_ok()
             }
+            Source::Catalogue => {
+                let confirmed = async {
+                    while self.backend.catch_up_on_rights(false).await.is_ok() && !self.backend.has_new_directory() {
+                        tokio::time::sleep(CATALOGUE_POLL).await;
+                    }
+                };
+                let _unless_late = tokio::time::timeout(CATALOGUE_TIMEOUT, confirmed).await;
+                self.backend.has_new_directory()
+            }
         };
         if may_go_on { Ok(()) } else { Err(self.cannot_serve()) }
+    }
+
+    /// Checks a caller again whom this node has identified without the catalogue. Its read may have succeeded only because the network is back.
+    pub(crate) async fn confirm_reader(&self, principal: &Principal) -> Result<(), Failure> {
+        if !self.backend.has_new_directory() {
+            self.catch_up_on_rights(Source::Leader).await?;
+            self.confirm_rights(principal, None)?;
+        }
+        if self.has_lost_rights(principal) { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
     }
 
     /// Says why this node cannot serve its callers without the others.

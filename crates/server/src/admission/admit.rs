@@ -10,6 +10,7 @@ use futures_util::{FutureExt as _, future::Map};
 use http::{HeaderMap, Request, Version};
 use hyper::body::Incoming;
 use tower::{Layer as _, Service as _};
+use willow_core::access::Permission;
 
 use super::{
     admitted::{Admitted, Running, Via},
@@ -177,7 +178,23 @@ impl Admit {
                 Err(failure) => return reject_after_delay(failure, running),
             }
         }
+        if renewed.directory && is_read_from_leader(&routed) && !self.app.backend.has_new_directory() {
+            return self.serve_unconfirmed(routed, running, caller);
+        }
         self.serve(routed, running, caller)
+    }
+
+    /// A write is refused by its group if its caller has lost rights. Nothing refuses a read, so its response is withheld then.
+    fn serve_unconfirmed(&self, routed: Routed, running: Running, caller: Caller) -> Admitted {
+        let (app, principal, receipts) = (Arc::clone(&self.app), caller.principal.clone(), caller.receipts.clone());
+        let admitted = self.serve(routed, running, caller);
+        Admitted::later(async move {
+            let response = admitted.await;
+            if response.status().is_server_error() || receipts.written().is_some() {
+                return response;
+            }
+            app.confirm_reader(&principal).await.map_or_else(IntoResponse::into_response, |()| response)
+        })
     }
 
     fn identify(&self, routed: &Routed) -> Result<Principal, Unidentified> {
@@ -286,8 +303,22 @@ fn source_of(Routed { request, endpoint, .. }: &Routed) -> Source {
         _ if matches!(endpoint.effect, Effect::Reads | Effect::Queries | Effect::Watches) && is_stale() => {
             Source::Replica
         }
+        // Groups and disks are repaired when the catalogue may have no leader.
+        _ if endpoint.path.starts_with("/v1/cluster/groups/") || endpoint.path == "/v1/cluster/scrub" => Source::Leader,
+        Callers::With(Permission::SpacesManage | Permission::ClusterManage | Permission::ClusterBackup) => {
+            Source::Catalogue
+        }
         _ => Source::Leader,
     }
+}
+
+/// A check that counts nothing is a read, too.
+fn is_read_from_leader(routed: &Routed) -> bool {
+    let reads = |endpoint: &Endpoint| {
+        matches!(endpoint.effect, Effect::Reads | Effect::Queries | Effect::Watches)
+            || endpoint.signature.callers == Callers::With(Permission::LimitsCheck)
+    };
+    routed.endpoint.is_some_and(reads) && source_of(routed) == Source::Leader
 }
 
 /// Refuses a caller who has used up the quota, but not at once. See [`REJECTION_DELAY`].

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
-    sync::oneshot,
+    sync::{oneshot, watch},
     task::JoinHandle,
 };
 use tokio_rustls::TlsConnector;
@@ -86,7 +86,17 @@ impl Harness {
         node.clock = Arc::<ManualClock>::clone(&clock);
         let node = Node::start(node).await.unwrap();
         let (unreachable, leaderless, propose, read, health, cluster) = Default::default();
-        let faults = Arc::new(Faults { node, unreachable, leaderless, propose, read, health, cluster });
+        let faults = Arc::new(Faults {
+            node,
+            unreachable,
+            leaderless,
+            is_cut_off: Default::default(),
+            delays: Default::default(),
+            propose,
+            read,
+            health,
+            cluster,
+        });
         let mut config = Config { listen: "127.0.0.1:0".parse().unwrap(), ..Config::default() };
         change(&mut config);
         let server = Server::with_backend(config.clone(), Arc::<Faults>::clone(&faults)).unwrap();
@@ -310,6 +320,10 @@ pub(super) struct Faults {
     pub(super) unreachable: std::sync::OnceLock<SpaceNumber>,
     /// A space that serves only stale reads.
     pub(super) leaderless: std::sync::OnceLock<SpaceNumber>,
+    /// While it is true, nobody confirms the identities, and reads wait. See [`Faults::delays`].
+    pub(super) is_cut_off: watch::Sender<bool>,
+    /// How often it has caught up on identities meanwhile, and how many reads have begun to wait.
+    pub(super) delays: watch::Sender<(u32, u32)>,
     /// How many proposals succeed first, and the error of the next.
     propose: Mutex<Option<(usize, ProposeError)>>,
     read: Mutex<Option<ReadError>>,
@@ -381,15 +395,21 @@ impl Backend for Faults {
             {
                 Box::pin(std::future::ready(Err(ReadError::NoLeader)))
             }
+            None if *self.is_cut_off.borrow() => Box::pin(async move {
+                self.delays.send_modify(|(_, reads)| *reads += 1);
+                self.is_cut_off.subscribe().wait_for(|is_cut_off| !is_cut_off).await.map(drop).unwrap();
+                self.node.read_in(read).await
+            }),
             None => self.node.read_in(read),
         }
     }
 
     fn has_new_directory(&self) -> bool {
-        !self.pretends_to_be_read_only() && self.node.has_new_directory()
+        !self.pretends_to_be_read_only() && !*self.is_cut_off.borrow() && self.node.has_new_directory()
     }
 
     fn catch_up_on_rights(&self, is_stale_read: bool) -> BoxFuture<'_, Result<(), ReadError>> {
+        self.delays.send_modify(|(catch_ups, _)| *catch_ups += u32::from(*self.is_cut_off.borrow()));
         match self.pretends_to_be_read_only() {
             true => Box::pin(std::future::ready(Err(ReadError::NoLeader))),
             false => self.node.catch_up_on_rights(is_stale_read),

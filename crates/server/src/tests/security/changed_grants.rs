@@ -443,3 +443,21 @@ async fn failure_242_an_acquire_renews_no_lock_that_is_out_of_scope() {
     acquire["ttl_ms"] = Value::Null;
     assert!(team.post("/v1/locks", &acquire).await.ok(200)["expires_in_ms"].as_u64().unwrap() < 61_000);
 }
+
+#[tokio::test]
+async fn failure_247_a_request_that_outlasts_a_network_partition_obeys_a_revocation() {
+    let read = ("/v1/queues/q/items/query", json!({}), ErrorCode::RightsChanged);
+    for (path, body, expected) in [read, ("/v1/spaces", json!({"name": "new"}), ErrorCode::Unauthenticated)] {
+        let guarded = shop(false).await;
+        let (token, faults) = (guarded.add("other", json!({"allow": ["admin"]})).await, &guarded.server.faults);
+        faults.is_cut_off.send_replace(true);
+        let revoke = async {
+            let waits = |(catch_ups, reads): &(u32, u32)| *catch_ups > 2 || *reads > 0;
+            faults.delays.subscribe().wait_for(waits).await.map(drop).unwrap();
+            let revocation = json!({"revoke_tokens": true});
+            guarded.server.call(Method::PATCH, "/v1/access/identities/other", &revocation).await.ok(200);
+            faults.is_cut_off.send_replace(false);
+        };
+        tokio::join!(guarded.post(&token, path, body), revoke).0.problem(expected);
+    }
+}
