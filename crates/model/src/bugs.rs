@@ -306,6 +306,8 @@ pub enum Bug {
     PreemptsBehindLargerRequest,
     /// Queue: of the blocked channels of a share, only one at a time asks for its capacity.
     ClosedSetHidesOwners,
+    /// Queue: a new request takes items that are still to be offered to waiting workers.
+    NewcomerTakesOffers,
     /// Access: an identity keeps its epoch when another takes over its callers, so only their own node aborts their waits.
     TakeoverRaisesNoEpoch,
     /// Lender: waiters that have lost a loan go first for ever, so a stream of them starves all other partitions.

@@ -167,6 +167,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::ShareHiddenByLargeWaiters
         | Bug::PreemptsBehindLargerRequest
         | Bug::ClosedSetHidesOwners
+        | Bug::NewcomerTakesOffers
         | Bug::TakeoverRaisesNoEpoch
         | Bug::StarvingWaitersAlwaysFirst
         | Bug::ReservedLoanStaysVoid

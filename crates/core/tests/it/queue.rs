@@ -24,6 +24,7 @@ mod long_jobs;
 mod lookups;
 mod many_costs;
 mod many_queues;
+mod many_workers;
 mod other_contenders;
 mod picks;
 mod polls;

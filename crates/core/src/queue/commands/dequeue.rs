@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use willow_model::limits as model_limits;
+use willow_model::{
+    bugs::{self, Bug},
+    limits as model_limits,
+};
 
 use super::release::release_unstarted;
 use crate::{
-    Context, LogVersion, Refusal, Reply, WaiterId,
+    Context, Feature, LogVersion, Refusal, Reply, WaiterId,
     context::jobs::Job,
     limiter::Limiter,
     limits,
@@ -66,12 +69,15 @@ impl Dequeue {
             queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), &self)
         };
         // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
-        if !is_searching(queues.queue_row(queue), queues.state(queue)) || is_searched_for_equals(queues) != Some(false)
+        let is_behind_offers = is_offering(queues, queue, cx);
+        if !is_behind_offers
+            && (!is_searching(queues.queue_row(queue), queues.state(queue))
+                || is_searched_for_equals(queues) != Some(false))
         {
             taken = take_items(queues, queue, TakeRequest::of_newcomer(&self, seed), limiter, cx);
         }
         // If that search is complete, there is nothing. Otherwise the others would have got it.
-        let is_done = taken.is_done || is_searched_for_equals(queues) == Some(true);
+        let is_done = !is_behind_offers && (taken.is_done || is_searched_for_equals(queues) == Some(true));
         let collects = self.batch.is_some() && !cx.callers.is_full();
         let is_answered = if taken.items.is_empty() { self.wait_ms == 0 && is_done } else { !collects };
         if is_answered {
@@ -79,6 +85,8 @@ impl Dequeue {
         }
         let waiter = cx.new_waiter().ok_or(Refusal::TooManyWaiters)?;
         let deadline_ms = cx.after(if self.wait_ms == 0 { SEARCH_MS } else { self.wait_ms });
+        let first_equal = is_behind_offers.then(|| queues.state(queue).groups.first_like(&self)).flatten();
+        let must_be_answered = self.wait_ms == 0 && cx.has(Feature::BestItemFirst);
         let slot = queues.consumers.insert(Consumer {
             waiter,
             queue,
@@ -94,11 +102,18 @@ impl Dequeue {
             give_items(queues, waiter, taken.items, limiter, cx);
         } else if !is_done && queues.state(queue).groups.group_of(waiter).is_some() {
             search_in_background(queues, waiter, taken.scan, None, cx);
+        } else if let Some(first) = first_equal {
+            search_in_background(queues, first, None, None, cx);
         } else if !is_done {
-            extend_sweep(&mut queues.queues, queue, waiter);
+            extend_sweep(&mut queues.queues, queue, waiter, must_be_answered);
         }
         Ok(crate::Outcome::Waiting(waiter))
     }
+}
+
+/// Whether the queue's job has yet to offer new channels to those who wait. It does that before any search, so a newcomer leaves its own to the job.
+fn is_offering(queues: &Queues, queue: Slot<QueueRow>, cx: &Context) -> bool {
+    !queues.state(queue).offers.is_empty() && cx.has(Feature::BestItemFirst) && !bugs::is_on(Bug::NewcomerTakesOffers)
 }
 
 /// Searches again for a consumer whose caller is back. It waits at its old position. Does nothing if it is not a
@@ -196,6 +211,9 @@ pub(super) fn take_next(
 ) -> Vec<Delivery> {
     keep_wanted_claims(queues, queue, dequeue, limiter, cx);
     serve_consumers(queues, limiter, cx);
+    if is_offering(queues, queue, cx) {
+        return Vec::new();
+    }
     if is_searching(queues.queue_row(queue), queues.state(queue))
         && queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), dequeue)
             != Some(false)

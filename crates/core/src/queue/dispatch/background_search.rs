@@ -159,10 +159,17 @@ pub(in crate::queue) fn search_in_background(
     add_job(&mut queues.queues, queue, cx);
 }
 
-/// Lets the sweep reach a new consumer, too: the sweep has not been completed for others that want the same.
-pub(in crate::queue) fn extend_sweep(queue_rows: &mut Table<QueueRow>, queue: Slot<QueueRow>, waiter: WaiterId) {
+/// Lets the sweep reach a new consumer, too: the sweep has not been completed for others that want the same. If the consumer must be
+/// answered, because it does not wait, the sweep goes on after its set has closed.
+pub(in crate::queue) fn extend_sweep(
+    queue_rows: &mut Table<QueueRow>,
+    queue: Slot<QueueRow>,
+    waiter: WaiterId,
+    must_be_answered: bool,
+) {
     if let Some(sweep) = &mut queue_rows[queue].sweep {
         sweep.until = waiter;
+        sweep.open_set = sweep.open_set.filter(|_| !must_be_answered);
     }
 }
 
