@@ -15,10 +15,12 @@ use crate::common::{DIR, Model, open, options, try_open};
 
 const MARKER: &[u8] = b"<secret>";
 
-/// The files with the marker.
+/// The files with the marker. It looks again if a thread of the log has renamed or deleted one meanwhile.
 fn marked(vfs: &FaultVfs) -> Vec<PathBuf> {
-    let has_marker = |path: &PathBuf| vfs.contents(path).unwrap().windows(MARKER.len()).any(|it| it == MARKER);
-    vfs.paths().into_iter().filter(has_marker).collect()
+    let read_all = || vfs.paths().into_iter().map(|path| Some((vfs.contents(&path)?, path))).collect();
+    let files: Vec<(Vec<u8>, PathBuf)> = std::iter::repeat_with(read_all).find_map(|all: Option<_>| all).unwrap();
+    let has_marker = |bytes: &[u8]| bytes.windows(MARKER.len()).any(|it| it == MARKER);
+    files.into_iter().filter(|(bytes, _)| has_marker(bytes)).map(|(_, path)| path).collect()
 }
 
 fn entry(group: u32, index: u64, text: &[u8]) -> Record {
