@@ -176,9 +176,12 @@ impl Client {
 }
 
 /// The server sends the other refusals with codes that clients retry: the node has not heard yet that the version of the log has
-/// risen, or where a space or a queue is now.
+/// risen, or where a space or a queue is now. Or access control was enabled during a wait.
 const fn is_final(refusal: &Refusal) -> bool {
-    !matches!(refusal, Refusal::NodeTooOld { .. } | Refusal::SpaceMoved { .. } | Refusal::QueueMoved { .. })
+    !matches!(
+        refusal,
+        Refusal::NodeTooOld { .. } | Refusal::SpaceMoved { .. } | Refusal::QueueMoved { .. } | Refusal::RightsChanged
+    )
 }
 
 fn timed_out() -> CallError {

@@ -45,10 +45,13 @@ impl Workers {
         }
     }
 
-    /// Takes items until a poll gets none.
+    /// Takes items until a poll gets none, or is left to the queue's job.
     pub(super) fn poll(&mut self, request: &Dequeue) {
-        while let deliveries @ [_, ..] = &self.bench.take(request.clone())[..] {
-            self.start(deliveries.to_vec());
+        loop {
+            let started = self.starts.len();
+            if self.take_or_wait(request.clone()) || self.starts.len() == started {
+                return;
+            }
         }
     }
 
