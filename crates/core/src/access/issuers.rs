@@ -134,15 +134,16 @@ impl AccessControl {
         {
             self.revoke_signed_tokens(name, version);
         }
-        if self.issuers.by_key(name).is_none_or(has_other_tokens) {
-            self.issuers_behind(&issuer).iter().for_each(|other| self.revoke_signed_tokens(other, version));
-        }
+        let may_take_over = self.issuers.by_key(name).is_none_or(has_other_tokens);
         match self.issuers.slot(name) {
             Some(slot) => drop(self.issuers.remove(slot)),
             None if self.issuers.len() >= ISSUERS => {
                 return Err(too_much(format!("the cluster has {ISSUERS} issuers and accepts no more; delete some")));
             }
             None => {}
+        }
+        if may_take_over {
+            self.issuers_behind(&issuer).iter().for_each(|other| self.revoke_signed_tokens(other, version));
         }
         self.issuers.insert(issuer);
         Ok(())

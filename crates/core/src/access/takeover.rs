@@ -23,10 +23,10 @@ impl AccessControl {
         }
     }
 
-    /// The issuers whose tokens this new one may verify first, for identities that name it already.
+    /// The issuers that may lose callers to this new one. There are none unless an identity has claims of it.
     pub(super) fn issuers_behind(&self, new: &Issuer) -> Vec<Box<str>> {
-        let is_named = || self.identities().any(|identity| identity.claims_of(&new.name).next().is_some());
-        self.issuers().filter(|other| precedes(new, other) && is_named()).map(|other| other.name.clone()).collect()
+        let is_named = self.identities().any(|identity| identity.claims_of(&new.name).next().is_some());
+        self.issuers().filter(|other| is_named && precedes(new, other)).map(|other| other.name.clone()).collect()
     }
 
     fn takes_over(&self, (taker, new): (&str, &Proof), (other, old): (&str, &Proof)) -> bool {

@@ -255,3 +255,24 @@ fn failure_245_callers_without_an_identity_lose_their_rights_with_the_first_one(
     assert_eq!(on.lost_rights_since(&off), [Right { identity: IdentityNumber::ANONYMOUS, epoch: 0 }.deleted()]);
     assert_eq!(on.lost_rights_since(&on), []);
 }
+
+#[test]
+fn a_new_issuer_takes_callers_over_unless_it_is_refused() {
+    let put = |name: &str| {
+        let (url, keys) = ("https://ci.example".into(), Keys::Set("{}".into()));
+        Command::PutIssuer(Issuer { name: name.into(), url, audience: "willow".into(), keys, provider: None })
+    };
+    for (others, is_accepted) in [(0, true), (99, false)] {
+        let mut access = with_two();
+        let mut apply = |command| access.apply(command, 0, LogVersion::NEWEST);
+        for name in (0..others).map(|n| format!("z{n}")).chain(["old".to_owned()]) {
+            apply(put(&name)).unwrap();
+        }
+        for issuer in ["old", "new"] {
+            let claims = Proof::Claims { issuer: issuer.into(), claims: [("sub".into(), "job".into())].into() };
+            apply(create_with(issuer, Role::Worker, vec![claims], None)).unwrap();
+        }
+        assert_eq!(apply(put("new")).is_ok(), is_accepted);
+        assert_eq!(access.identity("old").unwrap().right.epoch, u32::from(is_accepted));
+    }
+}
