@@ -68,8 +68,8 @@ impl Dequeue {
         let is_searched_for_equals = |queues: &Queues| {
             queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), &self)
         };
-        // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
         let is_behind_offers = is_offering(queues, queue, cx);
+        // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
         if !is_behind_offers
             && (!is_searching(queues.queue_row(queue), queues.state(queue))
                 || is_searched_for_equals(queues) != Some(false))
@@ -111,7 +111,8 @@ impl Dequeue {
     }
 }
 
-/// Whether the queue's job has yet to offer new channels to those who wait. It does that before any search, so a newcomer leaves its own to the job.
+/// Whether the queue's job has yet to offer new channels to those who wait. The job does that before any search, so a new
+/// request has its search done by the job.
 fn is_offering(queues: &Queues, queue: Slot<QueueRow>, cx: &Context) -> bool {
     !queues.state(queue).offers.is_empty() && cx.has(Feature::BestItemFirst) && !bugs::is_on(Bug::NewcomerTakesOffers)
 }
