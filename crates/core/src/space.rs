@@ -304,7 +304,11 @@ impl Space {
             self.cx.work.spend(1);
             match job {
                 Job::Queue(slot) => self.queues.continue_job(slot.row(), &mut self.limiter, &mut self.cx),
-                Job::LimitLine(row) => self.limiter.continue_line(row.row(), &mut self.cx),
+                Job::LimitLine(row) => {
+                    let owners = self.limiter.owners_passed_in_line(row.row(), &mut self.cx);
+                    let is_cleared = !self.queues.put_owner_ahead(&owners, &mut self.limiter, &mut self.cx);
+                    self.limiter.continue_line(row.row(), is_cleared, &mut self.cx);
+                }
                 Job::Rule(slot) => self.continue_rule(slot.row()),
                 Job::Override(slot) => self.limiter.continue_override(slot.row(), &mut self.cx),
                 Job::GoneBucket(row) => self.limiter.report_gone_bucket(row.row()),
@@ -343,6 +347,10 @@ impl Space {
         }
         self.cx.entropy = entropy;
         self.cx.work.allow_at_least(command.reserved_rows());
+        if let Command::Limit(command) = &command {
+            let owners = self.limiter.owners_passed_by_command(command, &mut self.cx);
+            self.queues.put_owner_ahead(&owners, &mut self.limiter, &mut self.cx);
+        }
         let reply = match request_id {
             None => self.dispatch(command),
             Some(request) => match self.dedup.status(&request, self.cx.version) {

@@ -308,6 +308,8 @@ pub enum Bug {
     ClosedSetHidesOwners,
     /// Queue: a new request takes items that are still to be offered to waiting workers.
     NewcomerTakesOffers,
+    /// Limiter: borrowers get the guarantee of a share whose items are still being handed out.
+    BorrowersPassHandOut,
     /// Access: an identity keeps its epoch when another takes over its callers, so only their own node aborts their waits.
     TakeoverRaisesNoEpoch,
     /// Lender: waiters that have lost a loan go first for ever, so a stream of them starves all other partitions.

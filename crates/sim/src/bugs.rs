@@ -168,6 +168,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::PreemptsBehindLargerRequest
         | Bug::ClosedSetHidesOwners
         | Bug::NewcomerTakesOffers
+        | Bug::BorrowersPassHandOut
         | Bug::TakeoverRaisesNoEpoch
         | Bug::StarvingWaitersAlwaysFirst
         | Bug::ReservedLoanStaysVoid

@@ -66,6 +66,11 @@ impl Jobs {
         self.open.iter().copied()
     }
 
+    /// The queues that have a job. Their jobs sort before all others.
+    pub(crate) fn queues(&self) -> impl Iterator<Item = Slot<tag::Queue>> {
+        self.iter().map_while(|job| if let Job::Queue(queue) = job { Some(queue) } else { None })
+    }
+
     /// The job whose turn it is. They take turns, so that none has to wait until another ends.
     pub(crate) fn next(&mut self) -> Option<Job> {
         let after = self.last.and_then(|last| {

@@ -8,6 +8,7 @@ pub(super) mod flow;
 pub(super) mod loan_reports;
 pub(super) mod loans;
 pub(super) mod owner_demand;
+pub(super) mod owners_first;
 pub(super) mod preemption;
 pub(super) mod reclaimed;
 pub(super) mod shares;

@@ -8,7 +8,7 @@ use super::{
         purge::continue_purges,
     },
     dispatch::{
-        background_search::is_searching,
+        background_search::is_serving,
         blocked_sets::empty_sets,
         fair_keys::{continue_sorting, is_sorting},
         open_sets::continue_opening,
@@ -48,9 +48,7 @@ pub(super) fn continue_job(queues: &mut Queues, slot: Slot<QueueRow>, limiter: &
         && row.purges.is_empty()
         && row.oversized_recheck.is_none()
         && row.recount_from.is_none()
-        && !is_searching(row, state)
-        && state.offers.is_empty()
-        && state.pools.emptying().is_none()
+        && !is_serving(queues, slot)
         && !is_sorting(state)
         && is_trimmed;
     if is_done {

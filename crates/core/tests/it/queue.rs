@@ -23,6 +23,7 @@ mod large_holds;
 mod long_jobs;
 mod lookups;
 mod many_costs;
+mod many_owners;
 mod many_queues;
 mod many_workers;
 mod other_contenders;

@@ -99,7 +99,7 @@ impl Limiter {
         }
     }
 
-    fn row_of_line(&self, bucket: Slot<Bucket>) -> Option<Slot<LineRow>> {
+    pub(super) fn row_of_line(&self, bucket: Slot<Bucket>) -> Option<Slot<LineRow>> {
         self.buckets.get(bucket).line.as_ref()?.row
     }
 }

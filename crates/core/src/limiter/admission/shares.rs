@@ -471,7 +471,12 @@ impl Limiter {
             .any(|limit| self.rule_set.terms(limit).limit.per_ms().is_none())
     }
 
-    fn guaranteed_under(&self, key_values: &KeyValues, demand: &Demand, now_ms: u64) -> impl Iterator<Item = LimitRef> {
+    pub(super) fn guaranteed_under(
+        &self,
+        key_values: &KeyValues,
+        demand: &Demand,
+        now_ms: u64,
+    ) -> impl Iterator<Item = LimitRef> {
         let target = self.target_for(key_values, demand, now_ms);
         (0..target.limits.len()).filter_map(move |at| {
             let applied = &target.limits[at];

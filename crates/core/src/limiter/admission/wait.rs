@@ -299,6 +299,16 @@ impl Limiter {
 
     /// Serves the wait queues of these buckets and of all that are due, in order. Then it notifies those who watch them.
     pub(in crate::limiter) fn serve_due(&mut self, freed_buckets: Vec<Slot<Bucket>>, cx: &mut Context) {
+        self.serve_due_after_owners(freed_buckets, None, cx);
+    }
+
+    /// The same, if the queue has [no items that go before](super::owners_first) the waiter `cleared`.
+    fn serve_due_after_owners(
+        &mut self,
+        freed_buckets: Vec<Slot<Bucket>>,
+        cleared: Option<WaiterId>,
+        cx: &mut Context,
+    ) {
         freed_buckets.into_iter().for_each(|bucket| self.mark_due(bucket));
         while let Some(bucket) = self.due_buckets.pop_front() {
             self.line(bucket).is_due = false;
@@ -306,7 +316,7 @@ impl Limiter {
                 // Its rule may be going.
                 self.stop_keeping(bucket, cx);
             }
-            self.serve_line(bucket, cx);
+            self.serve_line(bucket, cleared, cx);
             self.notify_watchers(bucket);
             self.notify_shares(bucket);
             self.await_capacity_for_shares(bucket, cx);
@@ -315,7 +325,7 @@ impl Limiter {
         }
     }
 
-    fn serve_line(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
+    fn serve_line(&mut self, bucket: Slot<Bucket>, cleared: Option<WaiterId>, cx: &mut Context) {
         while let Some((id, slot)) = self.next_in_line(bucket, cx.now_ms) {
             self.spend_on_shares(bucket, cx);
             if cx.work.is_spent() || self.has_owner_to_try(bucket, cx) {
@@ -326,6 +336,9 @@ impl Limiter {
                 // Its caller has a moment to come back.
                 return;
             }
+            if cleared != Some(id) && self.waits_for_owners(slot, bucket, cx) {
+                return self.serve_later(bucket, cx);
+            }
             let target = self.target_of_waiter(waiter, cx.now_ms);
             cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
             match self.where_to_wait(&target, id) {
@@ -334,7 +347,10 @@ impl Limiter {
                     self.leave_lines(slot);
                     self.wait_for(slot, &target, blocked_by, cx);
                 }
-                None if self.waiter(slot).kind == WaiterKind::Claim => return self.report_ready_claim(slot),
+                None if self.waiter(slot).kind == WaiterKind::Claim => {
+                    self.expect_more_owners(slot, bucket, cx);
+                    return self.report_ready_claim(slot);
+                }
                 None => {
                     self.leave_lines(slot);
                     self.grant(slot, &target, cx);
@@ -344,7 +360,7 @@ impl Limiter {
     }
 
     /// The first in the wait queue, if the bucket has capacity for it or can never have.
-    fn next_in_line(&self, bucket: Slot<Bucket>, now_ms: u64) -> Option<(WaiterId, Slot<Waiter>)> {
+    pub(super) fn next_in_line(&self, bucket: Slot<Bucket>, now_ms: u64) -> Option<(WaiterId, Slot<Waiter>)> {
         let bucket = self.buckets.get(bucket);
         let line = bucket.line.as_deref().filter(|_| !self.rule_set.is_share(bucket.limit))?;
         let increment =
@@ -377,14 +393,16 @@ impl Limiter {
         cx.jobs.add(Job::LimitLine(row.tag()));
     }
 
-    /// Continues with a wait queue that an earlier entry had no time for.
-    pub(crate) fn continue_line(&mut self, row: Slot<LineRow>, cx: &mut Context) {
+    /// Continues with a wait queue that an earlier entry had no time for. `is_cleared` says that the queue has no item of
+    /// [`Limiter::owners_passed_in_line`] to hand out.
+    pub(crate) fn continue_line(&mut self, row: Slot<LineRow>, is_cleared: bool, cx: &mut Context) {
         cx.jobs.remove(Job::LimitLine(row.tag()));
         let Some(line) = self.lines.get_mut(row) else { return };
         line.is_unserved = false;
         let (limit, values) = (line.limit, line.values.clone());
         let bucket = self.buckets.find_or_create(limit, &values);
-        self.serve_due(vec![bucket], cx);
+        let cleared = self.next_in_line(bucket, cx.now_ms).map(|(id, _)| id).filter(|_| is_cleared);
+        self.serve_due_after_owners(vec![bucket], cleared, cx);
     }
 
     /// Does a waiting increment, which is in no wait queue any more and which nothing blocks.

@@ -140,12 +140,15 @@ impl Limiter {
 
     /// Whether the queue is about to hear that a share of this bucket has capacity. Its items go before the others in the wait queue.
     pub(super) fn has_owner_to_try(&self, bucket: Slot<Bucket>, cx: &Context) -> bool {
-        let has_item_that_fits = |share: Slot<Bucket>| {
-            let id = self.buckets.get(share).line.as_ref().and_then(|line| line.bucket_id);
-            let lightest = id.and_then(|id| self.watched_weight_above(id, 0));
-            lightest.is_some_and(|weight| weight <= self.capacity_for_newcomers(share, cx.now_ms))
-        };
-        cx.has(Feature::BestItemFirst) && self.share_buckets(self.buckets.get(bucket)).any(has_item_that_fits)
+        let mut shares = self.share_buckets(self.buckets.get(bucket));
+        cx.has(Feature::BestItemFirst) && shares.any(|share| self.watch_that_fits(share, cx.now_ms).is_some())
+    }
+
+    /// The lightest watch of a bucket, if there is capacity for it.
+    pub(super) fn watch_that_fits(&self, bucket: Slot<Bucket>, now_ms: u64) -> Option<(BucketId, u64)> {
+        let id = self.buckets.get(bucket).line.as_ref()?.bucket_id?;
+        let lightest = self.watched_weight_above(id, 0)?;
+        (lightest <= self.capacity_for_newcomers(bucket, now_ms)).then_some((id, lightest))
     }
 
     /// The smallest weight that the queue waits for, and that is larger than `headroom`.

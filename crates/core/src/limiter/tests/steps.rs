@@ -84,7 +84,7 @@ impl Run {
         self.both(rows, |world| {
             let job = world.cx.jobs.next();
             match job {
-                Some(Job::LimitLine(row)) => world.limiter.continue_line(row.row(), &mut world.cx),
+                Some(Job::LimitLine(row)) => world.limiter.continue_line(row.row(), true, &mut world.cx),
                 Some(Job::Rule(slot)) => world.limiter.continue_rule(slot.row(), &mut world.cx),
                 Some(Job::Override(slot)) => world.limiter.continue_override(slot.row(), &mut world.cx),
                 Some(Job::WindowSweep) => world.limiter.continue_window_sweep(&mut world.cx),

@@ -176,3 +176,11 @@ pub(in crate::queue) fn extend_sweep(
 pub(in crate::queue) fn is_searching(row: &QueueRow, state: &QueueState) -> bool {
     row.sweep.is_some() || !state.searches.is_empty()
 }
+
+/// Whether the job of a queue may have items for consumers that wait.
+pub(in crate::queue) fn is_serving(queues: &Queues, queue: Slot<QueueRow>) -> bool {
+    queues.queues.get(queue).is_some_and(|row| {
+        let state = queues.state(queue);
+        is_searching(row, state) || !state.offers.is_empty() || state.pools.emptying().is_some()
+    })
+}

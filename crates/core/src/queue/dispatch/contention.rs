@@ -21,14 +21,13 @@ use super::{
     consumer_groups::Taker,
     match_cache::END,
     next_turn::Asker,
-    owners::owner_before,
+    owners::awaited_owner,
     sides::{COMPARED_MAX, Candidate, FIRST, best_for, best_ranked, find_taker, is_ranked, is_served},
     take_items::{DEQUEUE_BYTES, Scope, TakeRequest, take_items},
     takers::receiver,
 };
 use crate::{
     Context, WaiterId,
-    context::jobs::Job,
     limiter::Limiter,
     paging::draw::mix,
     queue::{
@@ -119,7 +118,7 @@ pub(super) fn continue_in_order(
     if !is_unfinished(&queue) {
         return true;
     }
-    let jobs = cx.jobs.iter().filter_map(|job| if let Job::Queue(slot) = job { Some(slot.row()) } else { None });
+    let jobs = cx.jobs.queues().map(Slot::row);
     let competing = jobs.take(COMPARED_MAX).inspect(|_| cx.work.spend(1)).filter(is_unfinished).chain([queue]);
     let openings: BTreeMap<_, _> = competing.map(|queue| (queue, vec![Opening::All])).collect();
     let competing: Vec<_> = openings.keys().copied().collect();
@@ -211,27 +210,11 @@ fn owner_instead(
     limiter: &Limiter,
     cx: &mut Context,
 ) -> Option<(Scope, WaiterId)> {
-    if !limiter.has_shares()
-        || limiter.owners_before(&queues.counter_of(channel), &queues.demand_of(channel), cx).is_empty()
-    {
+    if !limiter.has_shares() {
         return None;
     }
-    for queue in competing.iter().copied().take(COMPARED_MAX) {
-        let mut next = WaiterId(0);
-        for _ in 0..COMPARED_MAX {
-            let Some(other) =
-                queues.state(queue).groups.next(next).filter(|_| is_served(queues, queue) && !cx.work.is_spent())
-            else {
-                break;
-            };
-            let dequeue = Arc::clone(&queues.consumers.by_key(&other)?.dequeue);
-            if let Some(owner) = owner_before(queues, queue, channel, &dequeue, limiter, cx) {
-                return Some((Scope::Owner(owner), other));
-            }
-            next = WaiterId(other.0 + 1);
-        }
-    }
-    None
+    let owners = limiter.owners_before(&queues.counter_of(channel), &queues.demand_of(channel), cx);
+    awaited_owner(queues, &owners, competing, limiter, cx).map(|(owner, consumer)| (Scope::Owner(owner), consumer))
 }
 
 fn try_delivery(

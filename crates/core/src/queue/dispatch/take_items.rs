@@ -20,7 +20,7 @@ use super::{
     next_turn::{Asker, Entrant},
     oversized_items::restore_oversized_item,
     overtaking::{Verdict, compare},
-    owners::{owner_before, request_for_lease, want_back_if_wanted},
+    owners::{owner_before, put_owner_ahead_of, request_for_lease, want_back_if_wanted},
     pick_channel::pick_channel,
     picker::{Pick, Picker},
     polls::kept_channel,
@@ -288,6 +288,7 @@ fn instead_of(
     if let Some(owner) = owner {
         return (owner, false);
     }
+    put_owner_ahead_of(queues, picked, limiter, cx);
     if let Some(kept) = kept_channel(queues, picker, limiter, cx) {
         return (kept, kept == picked);
     }
