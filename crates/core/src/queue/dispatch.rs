@@ -28,6 +28,7 @@ pub(super) mod open_sets;
 pub(super) mod oversized_items;
 pub(super) mod overtaking;
 pub(super) mod owners;
+pub(super) mod owners_first;
 pub(super) mod pick_channel;
 pub(super) mod picker;
 pub(super) mod polls;

@@ -9,7 +9,7 @@ use super::{
     ChannelView, Delivery, Dequeue, Error, Extend, Queues, SetSchedule, Settle, Settled, WantedSegment,
     admin::{change_item, resume, set_schedule, supply_segment},
     commands::{await_result, dequeue},
-    dispatch::{consumers, expired_turns, lapsed_claims, owners, serve, turns::FairKey},
+    dispatch::{consumers, expired_turns, lapsed_claims, owners_first, serve, turns::FairKey},
     item_groups::{rows::ItemGroup, tasks},
     job, moved,
     reads::{
@@ -373,7 +373,7 @@ impl Queues {
     }
 
     pub(crate) fn put_owner_ahead(&mut self, of: &[KeyValues], limiter: &mut Limiter, cx: &mut Context) -> bool {
-        owners::put_owner_ahead(self, of, limiter, cx)
+        owners_first::put_owner_ahead(self, of, limiter, cx)
     }
 
     pub(crate) fn serve_consumers(&mut self, limiter: &mut Limiter, cx: &mut Context) {
