@@ -310,6 +310,10 @@ pub enum Bug {
     NewcomerTakesOffers,
     /// Limiter: borrowers get the guarantee of a share whose items are still being handed out.
     BorrowersPassHandOut,
+    /// Limiter: a waiter that is too large for a new rule keeps holding others back where it waits.
+    NewRuleIgnoresWaiters,
+    /// Access: the majority of any group lets a node serve stale reads of all groups.
+    AnyMajorityConfirmsRights,
     /// Access: an identity keeps its epoch when another takes over its callers, so only their own node aborts their waits.
     TakeoverRaisesNoEpoch,
     /// Lender: waiters that have lost a loan go first for ever, so a stream of them starves all other partitions.

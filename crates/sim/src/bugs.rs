@@ -169,6 +169,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::ClosedSetHidesOwners
         | Bug::NewcomerTakesOffers
         | Bug::BorrowersPassHandOut
+        | Bug::NewRuleIgnoresWaiters
+        | Bug::AnyMajorityConfirmsRights
         | Bug::TakeoverRaisesNoEpoch
         | Bug::StarvingWaitersAlwaysFirst
         | Bug::ReservedLoanStaysVoid

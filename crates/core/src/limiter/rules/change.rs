@@ -128,8 +128,9 @@ impl Limiter {
     pub(in crate::limiter) fn enter_stage(&mut self, limit: LimitRef, stage: Stage, cx: &mut Context) {
         let before = self.rule_set.stage(limit).is_some_and(Stage::is_in_force);
         self.rule_set.set_stage(limit, stage);
-        // A new rule cannot make capacity available for any waiter.
-        if before != stage.is_in_force() && !(matches!(limit, LimitRef::Rule(_)) && stage.is_in_force()) {
+        // A new rule cannot make capacity available for any waiter, but one may be too large for it.
+        let is_new_rule = matches!(limit, LimitRef::Rule(_)) && stage.is_in_force();
+        if before != stage.is_in_force() && (!is_new_rule || self.may_have_new_waiters()) {
             self.start_recheck(self.rule_set.rule_of(limit), false, cx);
         }
     }

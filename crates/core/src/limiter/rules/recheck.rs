@@ -2,6 +2,9 @@
 
 use std::ops::Bound;
 
+use willow_model::bugs::{self, Bug};
+use willow_query::eval::pattern_matches;
+
 use crate::limiter::{
     Limiter,
     state::{
@@ -24,11 +27,10 @@ impl Limiter {
     pub(in crate::limiter) fn start_recheck(&mut self, rule: Slot<Rule>, is_renamed: bool, cx: &mut Context) {
         self.has_changed_limits = cx.has(Feature::OversizedRechecks);
         let first = (rule, LimitRef::Rule(Slot::MIN), Box::default());
-        let has_lines = self.buckets.next_with_line(&first).is_some();
+        let has_lines = self.buckets.next_with_line(&first).is_some() || self.may_have_new_waiters();
         if let Some(row) = self.rule_set.rules.get_mut(rule) {
             let rename =
                 if is_renamed { Some(Slot::MIN) } else { row.recheck.take().and_then(|recheck| recheck.rename) };
-            // Most rules have no waiters.
             let needs_recheck = has_lines || rename.is_some();
             row.recheck = needs_recheck.then_some(Recheck { waiter: WaiterId(0), bucket: first, rename });
         }
@@ -63,13 +65,30 @@ impl Limiter {
             let (id, slot) = (*id, *slot);
             *last = id;
             cx.work.spend(COST_OF_WAITER);
-            if self.waits_under(slot, rule) {
+            if self.waits_under(slot, rule) || self.is_newly_blocked(slot, rule, cx) {
                 self.leave_lines(slot);
                 self.join_lines(slot, cx);
             }
         }
         self.serve_due(Vec::new(), cx);
         true
+    }
+
+    /// Whether a rule may begin to block waiters that are not in its wait queues, because it is new or has denied nothing.
+    pub(super) fn may_have_new_waiters(&self) -> bool {
+        !self.waiters.is_empty() && !self.has_plain_wait_queues && !bugs::is_on(Bug::NewRuleIgnoresWaiters)
+    }
+
+    /// Whether it does that to this one. Where it waits now, it would hold others back in vain.
+    fn is_newly_blocked(&self, slot: Slot<Waiter>, rule: Slot<Rule>, cx: &mut Context) -> bool {
+        let waiter = self.waiter(slot);
+        let matches = || pattern_matches(&self.rule_set.rule(rule).key_values, &waiter.key_values);
+        if !self.may_have_new_waiters() || waiter.lines.is_none() || !matches() {
+            return false;
+        }
+        let target = self.target_of_waiter(waiter, cx.now_ms);
+        cx.work.spend(target.limits.len());
+        target.limits.iter().any(|it| self.rule_set.rule_of(it.limit) == rule && !self.allows(&target, *it, waiter.id))
     }
 
     fn waits_under(&self, slot: Slot<Waiter>, rule: Slot<Rule>) -> bool {

@@ -1,6 +1,9 @@
 //! Holds that are too large for a guarantee, or for the capacity beside the shares, and the requests behind them.
 
-use willow_core::{Outcome, limiter::Increment};
+use willow_core::{
+    Outcome,
+    limiter::{Increment, Limit},
+};
 use willow_model::bugs::{self, Bug};
 
 use super::{
@@ -81,4 +84,30 @@ fn failure_235_a_guarantee_holds_behind_any_number_of_larger_requests_of_its_sha
     let served = served_within_guarantee();
     bugs::switch(None);
     assert_eq!(served, 0);
+}
+
+#[test]
+fn failure_250_an_increment_that_is_too_large_for_a_new_limit_holds_nobody_back() {
+    let is_passed = |was_unlimited: bool| {
+        let mut bench = limited_to(10);
+        if was_unlimited {
+            bench.rule_with("team", "team=x", Limit::Unlimited);
+        }
+        bench.apply(Increment { amount: 5, ..waiting_increment() }).expect("it fits");
+        let large = bench.apply(Increment { key_values: kv("pool=db team=x"), amount: 7, ..waiting_increment() });
+        let replies = [large, bench.apply(waiting_increment())];
+        let [Ok(Outcome::Waiting(_)), Ok(Outcome::Waiting(small))] = replies else { panic!("{replies:?}") };
+        if was_unlimited {
+            bench.set_limit("team", 2)
+        } else {
+            bench.rule("team", "team=x", 2)
+        }
+        check_replay_and_restore(&mut bench.logged, 1);
+        bench.logged.take_resolved().iter().any(|(waiter, reply)| *waiter == small && reply.is_ok())
+    };
+    assert!(is_passed(false) && is_passed(true));
+    bugs::switch(Some(Bug::NewRuleIgnoresWaiters));
+    let passed = is_passed(false);
+    bugs::switch(None);
+    assert!(!passed);
 }
