@@ -71,6 +71,12 @@ pub(crate) const fn is_about_this_node(permission: Permission) -> bool {
     matches!(permission, Permission::ClusterRead | Permission::MetricsRead)
 }
 
+fn without_contact() -> Failure {
+    unverified(
+        "this node has no contact with the others, and cannot verify whether you may still read this; use another node",
+    )
+}
+
 /// The refusal of a node that cannot verify the rights of its caller.
 fn unverified(detail: &str) -> Failure {
     Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(1000)).into()
@@ -313,7 +319,7 @@ impl App {
     ) -> Result<T, Failure> {
         let confirmed = async {
             let reply = read.await?;
-            self.check_reader(principal, Consistency::Linearizable).await.map(|()| reply)
+            self.check_reader(principal, Consistency::Linearizable).await.map(|_| reply)
         };
         self.while_allowed(principal, confirmed).await
     }
@@ -418,28 +424,33 @@ impl App {
     }
 
     /// Refuses a read if this node cannot know whether its caller still has its rights. A write needs no such check, because its group
-    /// refuses rights that are lost.
-    pub(crate) async fn check_reader(&self, principal: &Principal, consistency: Consistency) -> Result<(), Failure> {
-        match (principal, consistency) {
-            (Principal::Identity(..), Consistency::Stale) => self.check_contact(),
-            (Principal::Identity(..), Consistency::Linearizable) if !self.backend.has_new_directory() => {
-                Box::pin(self.catch_up_on_rights(Source::Leader)).await?;
-                self.confirm_rights(principal, None)?;
-                let is_outdated = principal.is_outdated(&self.backend.directory());
-                if is_outdated { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
-            }
-            _ => Ok(()),
+    /// refuses rights that are lost. Returns the consistency that the read must have.
+    pub(crate) async fn check_reader(
+        &self,
+        principal: &Principal,
+        wanted: Consistency,
+    ) -> Result<Consistency, Failure> {
+        let (node, is_stale) = (self.backend.node(), wanted == Consistency::Stale);
+        if !matches!(principal, Principal::Identity(..)) || self.backend.has_new_directory() {
+            return Ok(wanted);
         }
+        // A stale read needs no leader. But a node that is cut off would never learn that an identity has lost its rights.
+        if is_stale && node.is_directory_expired() {
+            return Err(without_contact());
+        }
+        // Without the catalogue, only a group that has a majority may be read.
+        if is_stale && !node.has_lost_catalogue() {
+            return Ok(wanted);
+        }
+        Box::pin(self.catch_up_on_rights(Source::Leader)).await?;
+        self.confirm_rights(principal, None)?;
+        let is_outdated = principal.is_outdated(&self.backend.directory());
+        if is_outdated { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(Consistency::Linearizable) }
     }
 
-    /// A stale read needs no leader. But a node that is cut off would never learn that an identity has lost its rights.
-    fn check_contact(&self) -> Result<(), Failure> {
-        if !self.backend.node().is_directory_expired() {
-            return Ok(());
-        }
-        Err(unverified(
-            "this node has no contact with the others, and cannot verify whether you may still read this; use another node",
-        ))
+    /// Refuses a read of this node's copy of the catalogue if that may have been outdated for long.
+    pub(crate) fn check_catalogue_contact(&self) -> Result<(), Failure> {
+        if self.backend.node().has_lost_catalogue() { Err(without_contact()) } else { Ok(()) }
     }
 
     /// Fetches the keys of an issuer again.

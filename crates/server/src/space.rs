@@ -113,7 +113,7 @@ impl InSpaces {
         match self {
             Self::One(space) => Ok(space.read(Q::new(query), consistency).await?.map(|view| (None, view))),
             Self::All(app, principal) => {
-                app.check_reader(principal, consistency).await?;
+                let consistency = app.check_reader(principal, consistency).await?;
                 let spaces = AllSpaces::list(app, consistency).await?;
                 Ok(spaces.query::<Q>(query).await?.map(|(space, view)| (Some(spaces.name(space)), view)))
             }
@@ -204,7 +204,7 @@ impl InSpace {
     }
 
     /// See [`App::check_reader`].
-    pub(crate) async fn check_reader(&self, consistency: Consistency) -> Result<(), Failure> {
+    pub(crate) async fn check_reader(&self, consistency: Consistency) -> Result<Consistency, Failure> {
         self.app.check_reader(&self.principal, consistency).await
     }
 
@@ -307,7 +307,7 @@ impl InSpace {
         read: R,
         consistency: Consistency,
     ) -> Result<R::Reply, Failure> {
-        self.app.check_reader(&self.principal, consistency).await?;
+        let consistency = self.check_reader(consistency).await?;
         if self.scope.is_all() {
             return reply_to::<R>(self.read_erased(read.into(), consistency).await?);
         }

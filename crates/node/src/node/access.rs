@@ -89,6 +89,14 @@ impl Node {
         !inner.has_caught_up_once() || inner.catalogue.clock.monotonic_ms().saturating_sub(since_ms) > TRUSTED_ALONE_MS
     }
 
+    /// Whether no majority of the catalogue has confirmed it for as long. It then holds only for what other majorities store.
+    #[must_use]
+    pub fn has_lost_catalogue(&self) -> bool {
+        let since_ms = self.inner.confirmations.by_catalogue_ms.load(Ordering::SeqCst);
+        !self.has_new_directory()
+            && self.inner.catalogue.clock.monotonic_ms().saturating_sub(since_ms) > TRUSTED_ALONE_MS
+    }
+
     /// Whether this node has the secret of the shared spaces, from which the keys of page tokens are derived.
     #[must_use]
     pub fn has_secret(&self) -> bool {
@@ -345,7 +353,9 @@ impl Inner {
 
     /// See [`Node::is_directory_expired`].
     fn note_confirmation(&self) {
-        self.confirmations.last_ms.store(self.catalogue.clock.monotonic_ms(), Ordering::SeqCst);
+        for at_ms in [&self.confirmations.last_ms, &self.confirmations.by_catalogue_ms] {
+            at_ms.store(self.catalogue.clock.monotonic_ms(), Ordering::SeqCst);
+        }
     }
 
     fn has_new_directory(&self) -> bool {

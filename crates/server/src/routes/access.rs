@@ -33,6 +33,7 @@ const TOKEN_MS: u64 = 90 * 24 * 3600 * 1000;
 const OLD_TOKEN_MS: u64 = 3600 * 1000;
 
 pub(crate) async fn list_access(app: Allowed<AccessManage, InCluster>, _: Caller) -> HandlerResult {
+    app.check_catalogue_contact()?;
     let identities = app.backend.identities_with_uses();
     Ok(reply::json(&to::list(&app.backend.directory(), &identities, app.backend.now_ms())))
 }

@@ -96,8 +96,8 @@ async fn describe(app: &InSpace, consistency: Consistency) -> Result<Partitions,
 }
 
 pub(crate) async fn get_partitions(app: Allowed<Nothing>, Parameters(params): Parameters<ReadParams>) -> HandlerResult {
-    app.check_reader(params.consistency).await?;
-    Ok(reply::json(&describe(&app, params.consistency).await?))
+    let consistency = app.check_reader(params.consistency).await?;
+    Ok(reply::json(&describe(&app, consistency).await?))
 }
 
 async fn change(app: &InSpace, change: PlanChange, caller: Caller) -> HandlerResult {

@@ -137,9 +137,9 @@ pub(crate) async fn list_workers(
     if app.is_restricted() {
         return Err(visibility::whole_space());
     }
-    app.check_reader(params.consistency).await?;
-    let view = App::read(&app, app.number(), GetWorkers, params.consistency).await?;
-    let unserved = unserved::find(&app, app.number(), &view, params.consistency).await?;
+    let consistency = app.check_reader(params.consistency).await?;
+    let view = App::read(&app, app.number(), GetWorkers, consistency).await?;
+    let unserved = unserved::find(&app, app.number(), &view, consistency).await?;
     let mut workers: Vec<_> = view.workers.into_iter().map(to::worker).collect();
     workers.sort_by(|one, other| (&one.app, &one.name, one.id).cmp(&(&other.app, &other.name, other.id)));
     Ok(reply::json(&WorkerList { workers, unserved }))

@@ -63,7 +63,7 @@ static FULLEST: LazyLock<Query> = LazyLock::new(|| {
 
 /// An overview of the space, as far as the caller may see it.
 pub(crate) async fn get(app: &InSpace, consistency: Consistency) -> Result<Overview, Failure> {
-    app.check_reader(consistency).await?;
+    let consistency = app.check_reader(consistency).await?;
     let seen = [Permission::QueuesRead, Permission::LocksRead, Permission::LimitsRead].map(|may| app.seen_with(may));
     let right = if seen.iter().any(InSpace::is_restricted) { app.grants_version() } else { None };
     let mut cached = app.overviews.entry((app.number(), consistency == Consistency::Stale, right)).await;

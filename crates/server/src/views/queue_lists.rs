@@ -43,7 +43,7 @@ pub(crate) async fn query(app: &InSpaces, query: Query, consistency: Consistency
             Ok(Listing { items, ..page.map(|view| to::queue(view, app.backend.log_time_ms())) })
         }
         InSpaces::All(app, principal) if has_fields => {
-            app.check_reader(principal, consistency).await?;
+            let consistency = app.check_reader(principal, consistency).await?;
             in_all_spaces_by_fields(&AllSpaces::list(app, consistency).await?, query, app.backend.log_time_ms()).await
         }
         InSpaces::All(server, _) => {

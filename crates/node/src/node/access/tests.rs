@@ -10,7 +10,7 @@ use crate::NodeId;
 use crate::Proposed;
 use crate::node::distance_tests::{delayed, set_links};
 use crate::testing::commands::{take_lock, wait_for};
-use crate::testing::{Cluster, catches, sleep_ms};
+use crate::testing::{Cluster, catches, sleep_ms, until};
 
 fn create(name: &str) -> Command {
     let token = Some(NewToken { hash: TokenHash::of(name), ends_in_ms: None });
@@ -118,7 +118,7 @@ fn failure_206_a_restarted_node_serves_only_stale_reads_until_it_has_caught_up()
         let is_refused = cluster.node(3).catch_up_on_rights(false).await.is_err();
         cluster.start(0).await;
         let node = cluster.node(3);
-        crate::testing::until("it catches up by itself", || !node.is_directory_behind()).await;
+        until("it catches up by itself", || !node.is_directory_behind()).await;
         is_refused && node.directory().is_on
     });
 }
@@ -184,7 +184,7 @@ fn failure_217_a_node_that_cannot_reach_the_leader_serves_only_until_it_misses_a
             is_honest &= !serves(node, true).await;
             assert!(node.knows_of_revocation(None));
             set_links(|_, _, _| [Some(0); 2]);
-            crate::testing::until("it catches up", || node.has_new_directory()).await;
+            until("it catches up", || node.has_new_directory()).await;
             is_honest && node.directory().is_on
         });
     }
@@ -246,6 +246,28 @@ fn a_minority_serves_only_stale_reads_also_beside_its_old_leader() {
         for id in [1, beside] {
             assert!(!serves(cluster.node(id), false).await && serves(cluster.node(id), true).await, "node {id}");
         }
+    });
+}
+
+#[test]
+fn failure_251_the_majority_of_an_isolated_space_does_not_replace_the_catalogue() {
+    catches(&[Bug::AnyMajorityConfirmsRights], || async {
+        let cluster = led_by_first_node(3).await;
+        let (first, node) = (cluster.node(1), cluster.node(3));
+        first.create_space("s", None).await.unwrap();
+        let record = first.isolate_space("s", &[NodeId(3)], None).await.unwrap();
+        let group = GroupId(record.moving_to.unwrap_or(record.group));
+        until("the group is on its node", || cluster.hosts(group) == [3]).await;
+        sleep_ms(5_000).await;
+        set_links(|from, to, _| [(from != 3 && to != 3).then_some(0); 2]);
+        sleep_ms(3_000).await;
+        assert!(serves(node, true).await && !node.has_lost_catalogue());
+        sleep_ms(TRUSTED_ALONE_MS).await;
+        assert!(serves(node, false).await && !node.is_directory_expired());
+        let has_lost_catalogue = node.has_lost_catalogue();
+        set_links(|_, _, _| [Some(0); 2]);
+        until("the catalogue is back", || !node.has_lost_catalogue()).await;
+        has_lost_catalogue
     });
 }
 

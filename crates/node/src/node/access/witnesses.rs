@@ -53,6 +53,8 @@ pub(in crate::node) struct Confirmations {
     pub(super) contact: AtomicU64,
     /// When it was last confirmed, by the monotonic clock.
     pub(super) last_ms: AtomicU64,
+    /// The same without confirmations by the majority of another group than the catalogue.
+    pub(super) by_catalogue_ms: AtomicU64,
     /// The most changes that another node has reported since the leader last confirmed it. That node may be out of reach by now.
     pub(super) heard: AtomicU64,
     /// Until when its links may still be those from before a pause, by the monotonic clock.
@@ -156,6 +158,12 @@ impl Inner {
                     break;
                 }
                 Verdict::Outdated if is_late && is_alone => return Err(ReadError::NoLeader),
+                Verdict::Uncontested
+                    if goes_on && self.has_caught_up_once() && !bugs::is_on(Bug::AnyMajorityConfirmsRights) =>
+                {
+                    self.confirmations.last_ms.store(clock.monotonic_ms(), Ordering::SeqCst);
+                    return Ok(());
+                }
                 Verdict::Pending | Verdict::Uncontested if goes_on && self.has_caught_up_once() => break,
                 Verdict::Outdated => {}
                 _ if goes_on && is_stale_read && !self.lacks_directory() => return Ok(()),
