@@ -356,10 +356,10 @@ impl Space {
             Some(request) => match self.dedup.status(&request, self.cx.version) {
                 RequestStatus::New => self.do_once(&request, command),
                 RequestStatus::Waiting(waiter) => self.comes_back(waiter, command),
-                RequestStatus::Answered(recorded) if self.may_complete_map(&request, &recorded) => {
-                    self.complete_map(&request, command)
-                }
-                RequestStatus::Answered(recorded) => self.repeat(&command, recorded),
+                RequestStatus::Answered(recorded) => match self.incomplete_map(&request, &recorded) {
+                    Some(group) => self.complete_map(&request, &group, command),
+                    None => self.repeat(&command, recorded),
+                },
                 RequestStatus::Cancelled => Err(Refusal::WaitCancelled),
                 RequestStatus::IdReused => Err(Refusal::RequestIdReused),
             },

@@ -10,7 +10,7 @@ use crate::{
     dedup::{self, LeftBehind, RecordedAnswer},
     limiter, limits, locker, queue,
     table::Slot,
-    types::{limit::Incremented, partition::PartitionOutcome},
+    types::{item_group::ItemGroupView, limit::Incremented, partition::PartitionOutcome},
 };
 
 /// The most work that a cancellation spends on testing the locks of a session against grants, in rows.
@@ -270,23 +270,26 @@ impl Space {
         if let Outcome::Response(bytes) = *outcome { Some(bytes) } else { None }
     }
 
-    /// Whether this answer has rejected members or the merge of a map whose group still exists. The group knows the others, so a retry adds
-    /// only what is missing. A cancellation prevents that only if the map has not begun.
-    pub(crate) fn may_complete_map(&self, request: &Request, recorded: &RecordedAnswer) -> bool {
-        let RecordedAnswer::Whole(outcome) = recorded else { return false };
+    /// The group of a map, if this answer has rejected members or the merge, and the group still exists. It knows the others, so a retry adds
+    /// only what is missing.
+    pub(crate) fn incomplete_map(&self, request: &Request, recorded: &RecordedAnswer) -> Option<ItemGroupView> {
+        let RecordedAnswer::Whole(outcome) = recorded else { return None };
         let group = match &**outcome {
             Outcome::Queue(queue::Outcome::MapEnqueued(map)) if map.1.iter().any(Result::is_err) => &map.0,
             Outcome::Queue(queue::Outcome::MergeRefused(map)) => &map.0,
-            _ => return false,
+            _ => return None,
         };
-        let Some(group) = self.queues.group_now(&group.key_values, self.cx.now_ms) else { return false };
+        let group = self.queues.group_now(&group.key_values, self.cx.now_ms)?;
         // One that is younger than the answer is another group with the same key values.
-        self.cx.has(Feature::AddedGrants)
-            && Some(group.age_ms) >= self.dedup.age_ms(request.id, self.cx.now_ms)
-            && (group.counts.total > 0 || !request.part_of.is_some_and(|whole| self.dedup.is_cancelled(whole)))
+        let is_same = Some(group.age_ms) >= self.dedup.age_ms(request.id, self.cx.now_ms);
+        (is_same && self.cx.has(Feature::AddedGrants)).then_some(group)
     }
 
-    pub(crate) fn complete_map(&mut self, request: &Request, map: Command) -> Reply {
+    /// A cancellation prevents this only if the map has not begun.
+    pub(crate) fn complete_map(&mut self, request: &Request, group: &ItemGroupView, map: Command) -> Reply {
+        if group.counts.total == 0 && request.part_of.is_some_and(|whole| self.dedup.is_cancelled(whole)) {
+            return Err(Refusal::WaitCancelled);
+        }
         let outcome = self.dispatch(map)?;
         self.dedup.forget(&request.id, None, self.cx.version);
         self.dedup.record(request, &outcome, self.cx.now_ms, self.cx.version);

@@ -57,7 +57,7 @@ pub(crate) fn after_write(problem: &Problem, is_retryable: bool) -> Option<Probl
     })
 }
 
-fn outcome_unknown(what: String, is_retryable: bool) -> Problem {
+pub(crate) fn outcome_unknown(what: String, is_retryable: bool) -> Problem {
     let problem = Problem::new(ErrorCode::OutcomeUnknown, what);
     Problem { retryable: is_retryable, ..problem.advise("retry with the same `request_id`") }
 }

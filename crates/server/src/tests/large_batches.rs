@@ -210,10 +210,25 @@ async fn failure_238_a_map_whose_first_part_was_rejected_stays_deleted() {
 async fn failure_239_a_retry_completes_an_ordered_batch_after_a_transient_error() {
     let server = shop(false, true).await;
     let batch = json!({"request_id": "1", "items": vec![item(1, "a", LARGE); 4]});
-    server.faults.fail_propose_after(1, ProposeError::Unavailable(Unavailable::NoLeader));
-    assert_eq!(results(&server, BATCH, &batch).await, ["created", "NO_LEADER", "NO_LEADER", "NO_LEADER"]);
+    server.faults.fail_propose_after(1, ProposeError::Unavailable(Unavailable::DiskFull));
+    assert_eq!(results(&server, BATCH, &batch).await, ["created", "DISK_FULL", "DISK_FULL", "DISK_FULL"]);
     assert_eq!(results(&server, BATCH, &batch).await, ["created"; 4]);
     assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["waiting"], 4);
+}
+
+#[tokio::test]
+async fn failure_252_an_interrupted_request_never_says_that_added_items_were_not_added() {
+    let items = vec![item(1, "a", LARGE); 3];
+    let map = json!({"request_id": "1", "key_values": {"tenant": 1}, "total": 3, "items": items});
+    for (path, body) in [(BATCH, json!({"request_id": "1", "items": items})), ("/v1/queues/q/maps", map)] {
+        let server = shop(false, false).await;
+        for _first_try_and_replay in 0..2 {
+            server.faults.fail_propose_after(1, ProposeError::Unavailable(Unavailable::NoLeader));
+            assert!(server.post(path, &body).await.problem(ErrorCode::OutcomeUnknown).retryable);
+            assert_eq!(results(&server, path, &body).await, ["created"; 3]);
+        }
+        assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["waiting"], 3);
+    }
 }
 
 #[tokio::test]
@@ -235,7 +250,7 @@ async fn a_cancelled_map_that_has_not_begun_adds_nothing() {
     assert_eq!(results(&server, path, &map).await, ["BACKLOG_FULL"]);
     lift_limit(&server).await;
     server.post("/v1/requests/cancel", &json!({"request_id": "1"})).await.ok(200);
-    assert_eq!(results(&server, path, &map).await, ["BACKLOG_FULL"]);
+    server.post(path, &map).await.problem(ErrorCode::WaitCancelled);
 }
 
 #[tokio::test]

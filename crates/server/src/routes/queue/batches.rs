@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use willow_api::{KeyValues, Problem};
+use willow_api::{KeyValues, Problem, code::Retry};
 use willow_core::{
     command::CancelRequest,
     limits,
@@ -67,7 +67,7 @@ impl<'a, P, T> Batch<'a, P, T> {
     /// Adds the reply to the current part, which has so many items, and returns their answers.
     ///
     /// # Errors
-    /// If the first part has failed. After that, each item of a part reports its failure.
+    /// If the first part has failed, or the request is [interrupted]. Otherwise, each item of a part reports its failure.
     pub(super) fn add(
         &mut self,
         items: usize,
@@ -78,6 +78,7 @@ impl<'a, P, T> Batch<'a, P, T> {
             Ok(done) => self.answers.extend(done.into_iter().map(answer)),
             Err(failure) if before == 0 => return Err(failure),
             Err(Failure(mut error)) => {
+                interrupted(&error, self.caller).map_or(Ok(()), Err)?;
                 error.facts.field = error.facts.field.map(|field| in_whole_call(field, before));
                 self.answers.extend((0..items).map(|_| Err(error.clone())));
                 self.transient =
@@ -140,6 +141,14 @@ impl ItemOrder {
         items.iter_mut().for_each(|item| self.refused.mark(item));
         self.previous = items.iter().map(|item| (item.key_values.clone(), item.options.in_order)).collect();
     }
+}
+
+/// The failure of a whole request whose later part has failed for a moment, if its caller can retry it. An earlier try may have executed
+/// that part, so nothing can be said about its items, and clients retry no response with results.
+pub(super) fn interrupted(error: &Problem, caller: &Caller) -> Option<Failure> {
+    let is_brief = matches!(error.code.retry(), Retry::Soon | Retry::Elsewhere | Retry::Restart | Retry::Election);
+    let what = || format!("only a part of this request is known to be done ({})", error.detail);
+    (is_brief && caller.request_id.is_some()).then(|| refusal::outcome_unknown(what(), true).into())
 }
 
 pub(super) fn answer<T>(result: Result<T, queue::Error>) -> Answer<T> {

@@ -13,7 +13,7 @@ use willow_model::Origin;
 use willow_query::Filter;
 
 use super::{
-    batches::{ItemOrder, answer, item_parts},
+    batches::{ItemOrder, answer, interrupted, item_parts},
     item_groups::{READERS, as_reader, forbidden, shown},
 };
 use crate::{
@@ -79,7 +79,10 @@ pub(crate) async fn enqueue_map(
         let request_id = body.caller.request_id.map(|id| id.about(&subject));
         let part_of = PartOf::of(body.caller.request_id, None, answers.iter().any(Result::is_ok));
         let caller = Caller { request_id, part_of, ..body.caller.on_the_side() };
-        let (group, results) = app.propose(EnqueueMap { items, first_index, ..map.clone() }, caller).await?;
+        let reply = app.propose(EnqueueMap { items, first_index, ..map.clone() }, caller).await;
+        let (group, results) = reply.map_err(|failure| {
+            interrupted(&failure.0, &body.caller).filter(|_| !views.is_empty()).unwrap_or(failure)
+        })?;
         answers.extend(results.into_iter().map(answer));
         views.push(group);
     }
