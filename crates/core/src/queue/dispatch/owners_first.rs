@@ -58,7 +58,7 @@ pub(in crate::queue) fn put_owner_ahead(
     is_ahead
 }
 
-/// Work of these owners that a waiting consumer wants. If there is no time to rule that out, it is their best.
+/// Work of these owners that a waiting consumer wants. Mostly that is their best, which is quicker to find than a search for each consumer.
 fn next_owner(
     queues: &mut Queues,
     owners: &[KeyValues],
@@ -73,7 +73,6 @@ fn next_owner(
     });
     best.filter(|best| find_taker(queues, *best, false, WaiterId(0), cx) != Taker::Nobody)
         .or_else(|| awaited_owner(queues, owners, among, limiter, cx).map(|(owner, _)| owner))
-        .or_else(|| best.filter(|_| cx.work.is_spent()))
 }
 
 /// Puts the claim of a channel into the wait queues. If a limit blocks it, it is held back instead.
