@@ -312,6 +312,8 @@ pub enum Bug {
     BorrowersPassHandOut,
     /// Limiter: a waiter that is too large for a new rule keeps holding others back where it waits.
     NewRuleIgnoresWaiters,
+    /// Limiter: a request that has to wait until its own share uses less holds all other teams back.
+    StalledShareBlocksOthers,
     /// Access: the majority of any group lets a node serve stale reads of all groups.
     AnyMajorityConfirmsRights,
     /// Access: an identity keeps its epoch when another takes over its callers, so only their own node aborts their waits.

@@ -2,6 +2,7 @@
 //! and for `explain`.
 
 pub(super) mod claim;
+pub(super) mod crowded_out;
 pub(super) mod denial;
 pub(super) mod fairness;
 pub(super) mod flow;

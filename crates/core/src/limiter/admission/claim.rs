@@ -263,7 +263,7 @@ impl Limiter {
             let line = self.line(bucket);
             line.blocked_elsewhere.remove(&id);
             line.yielding.remove(&id);
-            self.block_in(bucket, slot);
+            self.block_in(bucket, slot, false);
         }
         self.ready_claims.push(id);
     }

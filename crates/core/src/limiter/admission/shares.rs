@@ -32,7 +32,7 @@ use crate::{
     limiter::{
         BucketId, Demand, Error, Limiter,
         state::{
-            bucket::{Among, Bucket, Line, UpTo, bucket_of, pairs, values_around, values_of, values_within},
+            bucket::{Bucket, Line, UpTo, bucket_of, pairs, values_around, values_of, values_within},
             rows::{Counter, LimitRef, Override, Rule, Waiter, is_for_waiting, is_of_items},
             target::{AppliedLimit, Target},
         },
@@ -46,12 +46,13 @@ use crate::{
 const LOOKED_AT: usize = 16;
 
 /// The first in the wait queue of a share.
-type First = (WaiterId, Slot<Waiter>);
+pub(super) type First = (WaiterId, Slot<Waiter>);
 
 /// A share, in one bucket of its rule.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::limiter) struct ShareInUse<'a> {
-    limit: LimitRef,
+    pub(super) limit: LimitRef,
+    pub(super) has_items_in_flight: bool,
     pub(in crate::limiter) guarantee: u64,
     pub(in crate::limiter) used: u128,
     pub(in crate::limiter) line: Option<&'a Line>,
@@ -60,13 +61,17 @@ pub(in crate::limiter) struct ShareInUse<'a> {
 impl ShareInUse<'_> {
     /// What is left of the guarantee.
     pub(in crate::limiter) fn rest(&self) -> u64 {
-        u64::try_from(self.used).map_or(0, |used| self.guarantee.saturating_sub(used))
+        rest_of(self.guarantee, self.used)
     }
 
     /// What is used of the guarantee.
-    fn kept(&self) -> u128 {
+    pub(super) fn kept(&self) -> u128 {
         self.used.min(self.guarantee.into())
     }
+}
+
+fn rest_of(guarantee: u64, used: u128) -> u64 {
+    u64::try_from(used).map_or(0, |used| guarantee.saturating_sub(used))
 }
 
 impl Limiter {
@@ -170,7 +175,10 @@ impl Limiter {
         if self.is_entitled(target, applied.limit, applied.requested, age) {
             first.is_some_and(|(first, _)| first < age)
         } else {
+            let request = (age, is_of_items(&target.key_values));
+            let is_stalled = |share| self.is_behind_stall((bucket, &share), request, target.now_ms);
             first.is_some()
+                || self.share_used_by(target, applied.limit).is_some_and(is_stalled)
                 || self
                     .first_in_line(bucket, is_of_items(&target.key_values), target.now_ms)
                     .is_some_and(|(first, _)| first < age)
@@ -198,25 +206,8 @@ impl Limiter {
         let LimitRef::Override(share) = applied.limit else { return None };
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let guarantee = self.rule_set.override_(share).guarantee.unwrap_or(0);
-        Some(ShareInUse { limit: applied.limit, guarantee, used: self.used(applied), line })
-    }
-
-    /// The oldest that a bucket blocks, or its oldest increment, without increments that are [crowded out](Limiter::is_crowded_out). Those
-    /// keep their positions, but hold nobody back until the shares use less.
-    pub(super) fn first_beside_shares(&self, bucket: &Bucket, among: Among, now_ms: u64) -> Option<First> {
-        let claims = if among == Among::All { u64::MAX } else { 0 };
-        let line = bucket.line.as_deref()?;
-        let (first, terms) =
-            (line.first_up_to(UpTo { claims, increments: u64::MAX })?, self.rule_set.terms(bucket.limit));
-        let has_shares = matches!(bucket.limit, LimitRef::Rule(rule) if self.rule_set.has_shares(rule));
-        let may_pass = has_shares && terms.denies() && !is_of_items(&self.waiter(first.1).key_values);
-        if !may_pass || self.has_plain_wait_queues || bugs::is_on(Bug::CrowdedOutHoldBlocks) {
-            return Some(first);
-        }
-        let shares = || self.shares_in_use(bucket, now_ms);
-        let beside = line.first_up_to(UpTo { claims, increments: terms.headroom(shares().map(|it| it.kept()).sum()) });
-        let within_guarantee = |it: ShareInUse<'_>| it.line?.first_up_to(UpTo { claims: 0, increments: it.guarantee });
-        shares().filter_map(within_guarantee).chain(beside).min()
+        let has_items_in_flight = applied.bucket.is_some_and(|bucket| self.buckets.get(bucket).used_by_items > 0);
+        Some(ShareInUse { limit: applied.limit, has_items_in_flight, guarantee, used: self.used(applied), line })
     }
 
     /// The oldest in the wait queue of a bucket who is entitled.
@@ -260,7 +251,7 @@ impl Limiter {
     }
 
     /// The first in the wait queue of a share that its guarantee could ever serve.
-    fn first_of(&self, share: &ShareInUse<'_>) -> Option<First> {
+    pub(super) fn first_of(&self, share: &ShareInUse<'_>) -> Option<First> {
         let line = share.line?;
         if !self.has_plain_wait_queues && !bugs::is_on(Bug::ShareHiddenByLargeWaiters) {
             return line.first_up_to(UpTo { claims: share.guarantee, increments: share.guarantee });
@@ -274,13 +265,14 @@ impl Limiter {
         let guarantee = self.rule_set.override_(share).guarantee?;
         Some(ShareInUse {
             limit: bucket.limit,
+            has_items_in_flight: bucket.used_by_items > 0,
             guarantee,
             used: self.used_in(bucket, now_ms),
             line: bucket.line.as_deref(),
         })
     }
 
-    fn shares_in_use(&self, bucket: &Bucket, now_ms: u64) -> impl Iterator<Item = ShareInUse<'_>> {
+    pub(super) fn shares_in_use(&self, bucket: &Bucket, now_ms: u64) -> impl Iterator<Item = ShareInUse<'_>> {
         self.share_buckets(bucket).filter_map(move |share| self.share_in_use(self.buckets.get(share), now_ms))
     }
 
@@ -347,6 +339,7 @@ impl Limiter {
         let headroom = terms.headroom(used + reserved);
         match (around, share) {
             _ if !terms.denies() => u64::MAX,
+            (Some(around), Some(share)) if self.is_behind_stall((around, &share), (NEWCOMER, true), now_ms) => 0,
             _ if around.is_none_or(|around| self.first_in_line(around, true, now_ms).is_none()) => headroom,
             (Some(around), Some(share))
                 if self.first_of(&share).is_none() && self.first_entitled(around, now_ms).is_none() =>
@@ -512,7 +505,7 @@ impl Limiter {
         let applied = self.share_of(target, limit)?;
         let LimitRef::Override(share) = applied.limit else { return None };
         let guarantee = self.rule_set.override_(share).guarantee?;
-        Some(ShareInUse { limit, guarantee, used: self.used(applied), line: None }.rest())
+        Some(rest_of(guarantee, self.used(applied)))
     }
 
     /// The shares of a rule that have something left of their guarantee in this bucket: how much, and the key values of their work.
@@ -525,7 +518,7 @@ impl Limiter {
             let mut values = Vec::new();
             values_of(&share.key_values, &pairs(&key_values), &mut values);
             let used = self.used_at(limit, &values, now_ms);
-            let rest = ShareInUse { limit, guarantee: share.guarantee?, used, line: None }.rest();
+            let rest = rest_of(share.guarantee?, used);
             (rest > 0 && self.rule_set.is_in_force(limit)).then_some((rest, key_values))
         })
     }

@@ -37,7 +37,7 @@ use crate::{
     limiter::{
         Demand, Error, Limiter,
         state::{
-            bucket::{Bucket, Line, pairs, values_of},
+            bucket::{Blocked, Bucket, Line, pairs, values_of},
             counters::Amounts,
             rows::{LimitRef, LineRow, Waiter, WaiterKind, WaiterLines, is_of_items},
             target::{AppliedLimit, Target},
@@ -195,7 +195,7 @@ impl Limiter {
         let (mut also_needs, mut yields_under, mut share) = (Vec::new(), Vec::new(), None);
         if can_ever_fit {
             let others = self.positions_beside(slot, target, blocked_by);
-            self.block_in(bucket, slot);
+            self.block_in(bucket, slot, self.share_of(target, blocked_by.limit).is_some());
             self.await_capacity(bucket, cx);
             for (applied, position) in others {
                 let bucket = self.bucket_or_create(applied, target);
@@ -212,7 +212,7 @@ impl Limiter {
             }
             if let Some(applied) = self.share_of(target, blocked_by.limit) {
                 let bucket = self.bucket_or_create(applied, target);
-                self.block_in(bucket, slot);
+                self.block_in(bucket, slot, true);
                 share = Some(applied.limit);
             }
         } else {
@@ -230,10 +230,10 @@ impl Limiter {
         }
     }
 
-    pub(super) fn block_in(&mut self, bucket: Slot<Bucket>, slot: Slot<Waiter>) {
+    pub(super) fn block_in(&mut self, bucket: Slot<Bucket>, slot: Slot<Waiter>, has_share: bool) {
         let (id, is_for_item) = (self.waiter(slot).id, is_of_items(&self.waiter(slot).key_values));
         let amount = self.wanted(slot, self.buckets.get(bucket).limit);
-        self.line(bucket).block(id, slot, amount, is_for_item);
+        self.line(bucket).block(id, slot, Blocked { amount, is_for_item, has_share });
     }
 
     /// The bucket of a limit that applies, created if there is none.
@@ -534,7 +534,7 @@ impl Limiter {
             }
             let bucket = self.bucket_of_limit(lines.blocked_by, &key_values);
             if lines.can_ever_fit {
-                self.block_in(bucket, slot);
+                self.block_in(bucket, slot, lines.share.is_some());
             } else {
                 self.line(bucket).can_never_fit.insert(id, slot);
             }
@@ -548,7 +548,7 @@ impl Limiter {
             }
             if let Some(share) = lines.share {
                 let bucket = self.bucket_of_limit(share, &key_values);
-                self.block_in(bucket, slot);
+                self.block_in(bucket, slot, true);
             }
         }
     }

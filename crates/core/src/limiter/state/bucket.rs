@@ -56,10 +56,10 @@ pub(in crate::limiter) struct Line {
     pub(in crate::limiter) rule: Slot<Rule>,
     /// Waiters that this bucket blocks, by age: no younger request gets capacity here.
     pub(in crate::limiter) blocked_here: BTreeMap<WaiterId, Slot<Waiter>>,
-    /// The amounts of those that are for items.
-    claims_here: AmountsByAge,
+    /// The amounts of those that also stand in the wait queue of their share.
+    with_share: AmountsByKind,
     /// The amounts of the others.
-    increments_here: AmountsByAge,
+    without_share: AmountsByKind,
     /// Waiters that another bucket blocks and that can reserve capacity here, each with the amount.
     pub(in crate::limiter) blocked_elsewhere: BTreeMap<WaiterId, u64>,
     /// The others that need capacity here, too. They are in nobody's way.
@@ -90,29 +90,59 @@ pub(in crate::limiter) struct UpTo {
     pub(in crate::limiter) increments: u64,
 }
 
+#[derive(Debug, Default)]
+struct AmountsByKind {
+    claims: AmountsByAge,
+    increments: AmountsByAge,
+}
+
+impl AmountsByKind {
+    fn first_up_to(&self, most: UpTo) -> Option<WaiterId> {
+        [self.claims.first_up_to(most.claims), self.increments.first_up_to(most.increments)].into_iter().flatten().min()
+    }
+}
+
+/// What a wait queue needs to know of a waiter to find it.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::limiter) struct Blocked {
+    /// 0 is an estimate, and counts as 1.
+    pub(in crate::limiter) amount: u64,
+    pub(in crate::limiter) is_for_item: bool,
+    pub(in crate::limiter) has_share: bool,
+}
+
 impl Line {
-    /// Adds a waiter to [`Line::blocked_here`]. An amount of 0 is an estimate, and counts as 1.
-    pub(in crate::limiter) fn block(&mut self, id: WaiterId, slot: Slot<Waiter>, amount: u64, is_for_item: bool) {
+    /// Adds a waiter to [`Line::blocked_here`].
+    pub(in crate::limiter) fn block(&mut self, id: WaiterId, slot: Slot<Waiter>, blocked: Blocked) {
         self.blocked_here.insert(id, slot);
-        if is_for_item { &mut self.claims_here } else { &mut self.increments_here }.insert(id, amount.max(1));
+        let amounts = if blocked.has_share { &mut self.with_share } else { &mut self.without_share };
+        if blocked.is_for_item { &mut amounts.claims } else { &mut amounts.increments }
+            .insert(id, blocked.amount.max(1));
     }
 
     pub(in crate::limiter) fn unblock(&mut self, id: WaiterId) {
         if self.blocked_here.remove(&id).is_some() {
-            self.claims_here.remove(id);
-            self.increments_here.remove(id);
+            for amounts in [&mut self.with_share, &mut self.without_share] {
+                amounts.claims.remove(id);
+                amounts.increments.remove(id);
+            }
         }
     }
 
     /// The oldest of [`Line::blocked_here`] that wants no more than this.
     pub(in crate::limiter) fn first_up_to(&self, most: UpTo) -> Option<(WaiterId, Slot<Waiter>)> {
-        let firsts = [self.claims_here.first_up_to(most.claims), self.increments_here.first_up_to(most.increments)];
-        let id = firsts.into_iter().flatten().min()?;
+        let id = [&self.with_share, &self.without_share].into_iter().filter_map(|it| it.first_up_to(most)).min()?;
+        Some((id, *self.blocked_here.get(&id)?))
+    }
+
+    /// The same of those that stand in the wait queue of no share.
+    pub(in crate::limiter) fn first_without_share(&self, most: UpTo) -> Option<(WaiterId, Slot<Waiter>)> {
+        let id = self.without_share.first_up_to(most)?;
         Some((id, *self.blocked_here.get(&id)?))
     }
 
     pub(in crate::limiter) const fn blocks_increments(&self) -> bool {
-        !self.increments_here.is_empty()
+        !self.with_share.increments.is_empty() || !self.without_share.increments.is_empty()
     }
 
     fn is_idle(&self) -> bool {

@@ -1,8 +1,10 @@
 //! Holds that are too large for a guarantee, or for the capacity beside the shares, and the requests behind them.
 
+use std::collections::BTreeMap;
+
 use willow_core::{
     Outcome,
-    limiter::{Increment, Limit},
+    limiter::{Decrement, Increment, Limit},
 };
 use willow_model::bugs::{self, Bug};
 
@@ -12,7 +14,7 @@ use super::{
 };
 use crate::support::{
     check_replay_and_restore, kv,
-    queue::{Bench, data, item},
+    queue::{Bench, config, data, item, with},
 };
 
 /// The items and the number of holds that pass so many waiting holds of this amount. The owner fills its guarantee before or after they come.
@@ -110,4 +112,57 @@ fn failure_250_an_increment_that_is_too_large_for_a_new_limit_holds_nobody_back(
     let passed = is_passed(false);
     bugs::switch(None);
     assert!(!passed);
+}
+
+/// A share uses its guarantee of 8 out of 10, and waits for 3 more, and then for 1. Returns what starts before and after its usage ends.
+fn starts_beside_stalled_share(has_window: bool, are_items: [bool; 2]) -> [Vec<&'static str>; 2] {
+    let mut bench = Bench::new(config());
+    bench.rule_with("db", "pool=db", Limit::new(Some(10), has_window.then_some(1000)));
+    add_share_of(&mut bench, "team=owner", 8);
+    let own = Increment { key_values: kv("pool=db team=owner"), amount: 8, ..waiting_increment() };
+    bench.apply(own.clone()).expect("it fits");
+    let (mut waiting, mut before) = (BTreeMap::new(), Vec::new());
+    for (kind, team, amount) in [("large", "owner", 3), ("small", "owner", 1), ("other", "other", 1)] {
+        let key_values = format!("pool=db team={team} kind={kind}");
+        let reply = if are_items[usize::from(kind != "large")] {
+            bench.enqueue(with(item(&key_values, kind), |it| it.weight = Some(amount)));
+            bench.apply(of_kind(kind))
+        } else {
+            bench.apply(Increment { key_values: kv(&key_values), amount: amount.into(), ..waiting_increment() })
+        };
+        match reply.expect("it can wait") {
+            Outcome::Waiting(waiter) => drop(waiting.insert(waiter, kind)),
+            _ => before.push(kind),
+        }
+    }
+    let started = |bench: &mut Bench| -> Vec<_> {
+        bench.logged.finish_jobs();
+        bench.logged.take_resolved().iter().map(|(waiter, _)| waiting[waiter]).collect()
+    };
+    before.extend(started(&mut bench));
+    if has_window {
+        bench.logged.pass(1100);
+    } else {
+        bench.apply(Decrement { key_values: own.key_values, amount: 8, costs: own.costs }).expect("it was counted");
+    }
+    let after = started(&mut bench);
+    check_replay_and_restore(&mut bench.logged, 1);
+    [before, after]
+}
+
+#[test]
+fn failure_253_a_request_that_waits_for_its_own_share_holds_back_only_that_share() {
+    for (has_window, is_item) in [(false, false), (false, true), (true, false), (true, true)] {
+        let starts = starts_beside_stalled_share(has_window, [false, is_item]);
+        assert_eq!(starts, [vec!["other"], vec!["large", "small"]], "{has_window} {is_item}");
+        let starts = starts_beside_stalled_share(has_window, [true, is_item]);
+        // An item reserves only after an increment has passed it.
+        let expected =
+            if is_item { [vec!["other"], vec!["large", "small"]] } else { [vec!["small", "other"], vec!["large"]] };
+        assert_eq!(starts, expected, "{has_window} {is_item}");
+    }
+    bugs::switch(Some(Bug::StalledShareBlocksOthers));
+    let [before, _] = starts_beside_stalled_share(false, [false, false]);
+    bugs::switch(None);
+    assert_eq!(before, [""; 0]);
 }
