@@ -189,6 +189,11 @@ impl Locker {
         }
     }
 
+    /// Whether an exclusive grant still includes an acquire of the shared one with this token.
+    pub(super) fn is_upgrade_of(&self, (lock, token): (Slot<Lock>, Revision), shared: Revision) -> bool {
+        self.lock(lock).holders.get(token).and_then(|held| held.upgraded).is_some_and(|it| it.token == shared)
+    }
+
     /// Finds the grant for a session's call: the lock's slot and the token.
     pub(super) fn find_grant(
         &self,

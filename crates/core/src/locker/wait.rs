@@ -7,7 +7,7 @@ use super::{
     rows::{Lock, Place, Waiter, Want},
     serve::Changes,
 };
-use crate::{Context, Refusal, WaiterId, context::timer::Timer, limits, table::Slot};
+use crate::{Context, Feature, Refusal, WaiterId, context::timer::Timer, limits, table::Slot};
 
 /// Positions in the wait queue are counted only up to this number, because a wait queue may have a hundred thousand waiters.
 const POSITIONS_COUNTED: usize = 1000;
@@ -159,6 +159,13 @@ impl Locker {
             // Whatever has already ended needs no undoing.
             if let Ok((lock, token)) = self.find_grant(grant.lock, acquired.session, Some(grant.token), cx.now_ms) {
                 self.undo_grant(lock, token, cx);
+                self.serve(Changes::of([lock]), cx);
+                is_undone = true;
+            } else if let Ok((lock, token)) = self.find_grant(grant.lock, acquired.session, None, cx.now_ms)
+                && self.is_upgrade_of((lock, token), grant.token)
+                && cx.has(Feature::AddedGrants)
+            {
+                self.take_back(lock, token, cx);
                 self.serve(Changes::of([lock]), cx);
                 is_undone = true;
             }

@@ -229,3 +229,18 @@ async fn a_request_id_is_its_client_s() {
         assert_eq!(problem.facts.field.as_deref(), Some("Willow-Client"));
     }
 }
+
+#[tokio::test]
+async fn failure_254_a_shared_acquire_can_be_cancelled_after_its_upgrade() {
+    let server = Harness::start().await;
+    let session = server.post("/v1/sessions", &json!({"ttl_ms": 60_000})).await.ok(201)["session"].take();
+    let exclusive = json!({"session": session, "key_values": {"k": 1}});
+    let shared = json!({"request_id": "1", "session": session, "key_values": {"k": 1}, "mode": "shared"});
+    let lock = server.post("/v1/locks", &shared).await.ok(200)["locks"][0]["lock"].as_str().unwrap().to_owned();
+    server.post("/v1/locks", &exclusive).await.ok(200);
+    assert_eq!(server.post("/v1/requests/cancel", &json!({"request_id": "1"})).await.ok(200)["undone"], true);
+    let other = json!({"key_values": {"k": 1}, "mode": "shared"});
+    server.post("/v1/locks", &other).await.problem(ErrorCode::LockHeld);
+    server.post(&format!("/v1/locks/{lock}/release"), &json!({"session": session})).await.ok(200);
+    server.post("/v1/locks", &other).await.ok(200);
+}
