@@ -211,7 +211,7 @@ async fn failure_239_a_retry_completes_an_ordered_batch_after_a_transient_error(
     let server = shop(false, true).await;
     let batch = json!({"request_id": "1", "items": vec![item(1, "a", LARGE); 4]});
     server.faults.fail_propose_after(1, ProposeError::Unavailable(Unavailable::DiskFull));
-    assert_eq!(results(&server, BATCH, &batch).await, ["created", "DISK_FULL", "DISK_FULL", "DISK_FULL"]);
+    server.post(BATCH, &batch).await.problem(ErrorCode::OutcomeUnknown);
     assert_eq!(results(&server, BATCH, &batch).await, ["created"; 4]);
     assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["waiting"], 4);
 }
@@ -221,13 +221,27 @@ async fn failure_252_an_interrupted_request_never_says_that_added_items_were_not
     let items = vec![item(1, "a", LARGE); 3];
     let map = json!({"request_id": "1", "key_values": {"tenant": 1}, "total": 3, "items": items});
     for (path, body) in [(BATCH, json!({"request_id": "1", "items": items})), ("/v1/queues/q/maps", map)] {
-        let server = shop(false, false).await;
-        for _first_try_and_replay in 0..2 {
-            server.faults.fail_propose_after(1, ProposeError::Unavailable(Unavailable::NoLeader));
-            assert!(server.post(path, &body).await.problem(ErrorCode::OutcomeUnknown).retryable);
-            assert_eq!(results(&server, path, &body).await, ["created"; 3]);
+        for outage in [Unavailable::NoLeader, Unavailable::DiskFull] {
+            let server = shop(false, false).await;
+            interrupt_and_complete(&server, (path, &body), &outage, &["created"; 3]).await;
+            assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["waiting"], 3);
         }
-        assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["waiting"], 3);
+    }
+}
+
+#[tokio::test]
+async fn failure_252_an_interrupted_settlement_never_says_that_settled_items_were_not_settled() {
+    let server = shop(false, false).await;
+    let settle = json!({"request_id": "1", "items": take(&server, 300, "ack").await});
+    interrupt_and_complete(&server, ("/v1/queues/q/settle", &settle), &Unavailable::DiskFull, &["done"; 300]).await;
+}
+
+/// The second part fails in the first try, and also in a replay.
+async fn interrupt_and_complete(server: &Harness, (path, body): (&str, &Value), outage: &Unavailable, done: &[&str]) {
+    for _first_try_and_replay in 0..2 {
+        server.faults.fail_propose_after(1, ProposeError::Unavailable(outage.clone()));
+        assert!(server.post(path, body).await.problem(ErrorCode::OutcomeUnknown).retryable);
+        assert_eq!(results(server, path, body).await, done);
     }
 }
 

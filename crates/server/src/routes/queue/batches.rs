@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use willow_api::{KeyValues, Problem, code::Retry};
+use willow_api::{KeyValues, Problem};
 use willow_core::{
     command::CancelRequest,
     limits,
@@ -39,14 +39,12 @@ pub(super) struct Batch<'a, P, T> {
     left: std::vec::IntoIter<P>,
     answers: Vec<Answer<T>>,
     order: ItemOrder,
-    /// Why a part has failed that a retry may still execute.
-    transient: Option<Box<Problem>>,
 }
 
 impl<'a, P, T> Batch<'a, P, T> {
     pub(super) fn new(app: &'a InSpace, caller: &'a Caller, parts: Vec<P>) -> Self {
         let (count, left) = (parts.len(), parts.into_iter());
-        Self { app, caller, count, left, answers: Vec::new(), order: ItemOrder::default(), transient: None }
+        Self { app, caller, count, left, answers: Vec::new(), order: ItemOrder::default() }
     }
 
     /// The next part, and the caller with which to propose it.
@@ -81,8 +79,6 @@ impl<'a, P, T> Batch<'a, P, T> {
                 interrupted(&error, self.caller).map_or(Ok(()), Err)?;
                 error.facts.field = error.facts.field.map(|field| in_whole_call(field, before));
                 self.answers.extend((0..items).map(|_| Err(error.clone())));
-                self.transient =
-                    Some(error).filter(|it| it.status == 429 || it.status >= 500).or_else(|| self.transient.take());
             }
         }
         Ok(&self.answers[before..])
@@ -114,12 +110,6 @@ impl<T> Batch<'_, Vec<NewItem>, T> {
         }
         Some((items, caller))
     }
-
-    /// Fails a part with items that follow those of a part which a retry may still add. Otherwise, their refusal would be recorded.
-    pub(super) fn check_not_behind(&self, items: &[NewItem]) -> Result<(), Failure> {
-        let is_behind = || items.iter().any(|item| item.behind != queue::Behind::Nothing);
-        self.transient.as_ref().filter(|_| is_behind()).map_or(Ok(()), |error| Err(Failure(error.clone())))
-    }
 }
 
 /// Keeps the new items of later parts behind those that were refused.
@@ -143,12 +133,12 @@ impl ItemOrder {
     }
 }
 
-/// The failure of a whole request whose later part has failed for a moment, if its caller can retry it. An earlier try may have executed
+/// The failure of a whole request whose later part the server could not take, if its caller can retry it. An earlier try may have executed
 /// that part, so nothing can be said about its items, and clients retry no response with results.
 pub(super) fn interrupted(error: &Problem, caller: &Caller) -> Option<Failure> {
-    let is_brief = matches!(error.code.retry(), Retry::Soon | Retry::Elsewhere | Retry::Restart | Retry::Election);
+    let is_of_server = error.status == 429 || error.status >= 500;
     let what = || format!("only a part of this request is known to be done ({})", error.detail);
-    (is_brief && caller.request_id.is_some()).then(|| refusal::outcome_unknown(what(), true).into())
+    (is_of_server && caller.request_id.is_some()).then(|| refusal::outcome_unknown(what(), true).into())
 }
 
 pub(super) fn answer<T>(result: Result<T, queue::Error>) -> Answer<T> {

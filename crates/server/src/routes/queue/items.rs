@@ -136,10 +136,10 @@ pub(crate) async fn enqueue_items(
     let (mut batch, mut is_stopped) = (Batch::new(&app, &body.caller, parts), false);
     while let Some((items, caller)) = batch.next_items() {
         let have_sources: Vec<bool> = items.iter().map(|item| item.source.is_some()).collect();
-        let answers = match batch.check_not_behind(&items) {
-            _ if is_stopped => Ok(items.iter().map(|_| Err(queue::Error::EarlierItemRefused)).collect()),
-            Err(failure) => Err(failure),
-            Ok(()) => super::dependencies::enqueue(&app, Enqueue { queue: queue.clone(), items }, caller).await,
+        let answers = if is_stopped {
+            Ok(items.iter().map(|_| Err(queue::Error::EarlierItemRefused)).collect())
+        } else {
+            super::dependencies::enqueue(&app, Enqueue { queue: queue.clone(), items }, caller).await
         };
         // As in one log entry: if an item of a source is refused, those after it have to wait.
         let is_refused = |answer: &Answer<_>| answer.as_ref().is_err_and(|error| error.code != ErrorCode::AlreadyAdded);
