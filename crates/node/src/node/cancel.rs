@@ -13,33 +13,39 @@ impl Inner {
     /// Cancels a request that may have been about one of the queues that have moved from this space.
     ///
     /// The old space comes first: a queue that leaves it later takes the note of the cancelled request along. Those that have
-    /// left before are in the catalogue by then, but maybe not yet in the catalogue of this node.
+    /// left before are in the catalogue by then, but maybe not yet in the catalogue of this node. If the old space or the catalogue is
+    /// down, the queues that this node knows of are still told, because they go on serving the request.
     pub(super) async fn cancel_everywhere(
         &self,
         space: SpaceNumber,
         cancel: Command,
         caller: Caller,
     ) -> Result<Proposed, ProposeError> {
-        let mut undone = self.cancel_in(space, &cancel, caller).await?;
         // Also those that are just moving.
         let of_queues = |machine: &Machine| {
             let list = machine.space_list().iter();
             let made = list.filter(|record| record.queue_from() == Some(space));
             made.map(|record| record.space).collect::<Vec<_>>()
         };
-        // From here on, no error may say that nothing was done.
+        // Once a space may have been told, no error may say that nothing was done.
         let incomplete = |error: &dyn std::fmt::Display| ProposeError::OutcomeUnknown {
-            reason: format!("the request may still be active in an isolated queue: {error}"),
+            reason: format!("the request may still be active in a part of this space: {error}"),
         };
-        let of_queues = self.catalogue.read(of_queues).await.map_err(|error| incomplete(&error))?;
-        for answer in join_all(of_queues.into_iter().map(|space| self.cancel_in(space, &cancel, caller))).await {
+        let known = self.catalogue.read_stale(of_queues).await;
+        let (mut undone, listed) = match self.cancel_in(space, &cancel, caller).await {
+            Ok(undone) => (undone, self.catalogue.read(of_queues).await.map_err(|error| incomplete(&error))),
+            Err(error) if known.is_empty() || matches!(error, ProposeError::Refused(_)) => return Err(error),
+            Err(error) => (false, Err(incomplete(&error))),
+        };
+        let queues = listed.as_ref().unwrap_or(&known);
+        for answer in join_all(queues.iter().map(|space| self.cancel_in(*space, &cancel, caller))).await {
             undone |= match answer {
                 // The queue has not left yet, or was deleted.
                 Err(ProposeError::Refused(Refusal::NoSuchSpace)) => false,
                 answer => answer.map_err(|error| incomplete(&error))?,
             };
         }
-        Ok(Proposed::Done(Outcome::Cancelled { undone }, Receipt::default()))
+        listed.map(|_| Proposed::Done(Outcome::Cancelled { undone }, Receipt::default()))
     }
 
     /// Returns whether there was something to end or undo.

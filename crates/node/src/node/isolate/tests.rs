@@ -3,6 +3,7 @@ mod prepared;
 use futures_util::future::join_all;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
+use willow_core::command::CancelRequest;
 use willow_core::locker::ValidateLock;
 use willow_core::queue::{self, Ack};
 use willow_core::space_list::SpaceState;
@@ -60,6 +61,28 @@ fn failure_223_the_first_stale_read_of_an_isolated_space_needs_no_leader() {
         cluster.crash(0);
         cluster.crash(1);
         assert_eq!(cluster.node(3).read_space(moved, true, |_| ()).await, Ok(Some(())));
+    });
+}
+
+#[test]
+fn failure_255_a_cancellation_reaches_an_isolated_queue_while_its_old_space_is_down() {
+    SimRuntime::with_seed(1).block_on(async {
+        let mut cluster = Cluster::of(3).await;
+        propose(cluster.node(1), create()).await;
+        cluster.node(1).isolate_queue(builds(), "builds", &[NodeId(3)], None).await.unwrap();
+        let group = has_moved(cluster.node(1), "builds").await;
+        until("it is only there", || cluster.hosts(group) == [3]).await;
+        sleep_ms(5_000).await;
+        cluster.crash(0);
+        cluster.crash(1);
+        let (node, request) = (cluster.node(3), RequestId::new("wait").unwrap());
+        let send = |command, request| node.propose_in(SpaceNumber::DEFAULT, command, request, Caller::default());
+        let waiting = send(dequeue(600_000).into(), Some(request)).await;
+        assert!(matches!(waiting, Ok(Proposed::Waiting(_))), "{waiting:?}");
+        let cancelled = send(CancelRequest::of(request).into(), None).await;
+        assert!(matches!(cancelled, Err(ProposeError::OutcomeUnknown { .. })), "{cancelled:?}");
+        propose(node, enqueue(1)).await;
+        assert_eq!(waiting_items(node).await, 1);
     });
 }
 
