@@ -310,6 +310,8 @@ pub enum Bug {
     NewcomerTakesOffers,
     /// Limiter: borrowers get the guarantee of a share whose items are still being handed out.
     BorrowersPassHandOut,
+    /// Limiter: the same for waiters that join their wait queues again, as after the change of a rule.
+    RejoiningWaitersPassHandOut,
     /// Limiter: a waiter that is too large for a new rule keeps holding others back where it waits.
     NewRuleIgnoresWaiters,
     /// Limiter: a request that has to wait until its own share uses less holds all other teams back.

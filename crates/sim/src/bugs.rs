@@ -169,6 +169,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::ClosedSetHidesOwners
         | Bug::NewcomerTakesOffers
         | Bug::BorrowersPassHandOut
+        | Bug::RejoiningWaitersPassHandOut
         | Bug::NewRuleIgnoresWaiters
         | Bug::StalledShareBlocksOthers
         | Bug::AnyMajorityConfirmsRights

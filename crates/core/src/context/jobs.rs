@@ -71,6 +71,12 @@ impl Jobs {
         self.iter().map_while(|job| if let Job::Queue(queue) = job { Some(queue) } else { None })
     }
 
+    /// The wait queues of the Limiter that have a job.
+    pub(crate) fn limit_lines(&self) -> impl Iterator<Item = Slot<tag::LimitLine>> {
+        let jobs = self.open.range(Job::LimitLine(Slot::MIN)..);
+        jobs.map_while(|job| if let Job::LimitLine(line) = job { Some(*line) } else { None })
+    }
+
     /// The job whose turn it is. They take turns, so that none has to wait until another ends.
     pub(crate) fn next(&mut self) -> Option<Job> {
         let after = self.last.and_then(|last| {

@@ -15,12 +15,12 @@ use willow_model::{
 use super::fairness::NEWCOMER;
 use crate::{
     Context, Feature, WaiterId,
-    context::jobs::Job,
     limiter::{
         BucketId, Command, Costs, Demand, Limiter,
         state::{
             bucket::Bucket,
-            rows::{LineRow, Waiter},
+            rows::{LimitRef, LineRow, Waiter},
+            target::{AppliedLimit, Target},
         },
     },
     limits,
@@ -83,11 +83,24 @@ impl Limiter {
     }
 
     /// Whether only the job of its wait queue may serve this waiter.
-    pub(super) fn waits_for_owners(&self, slot: Slot<Waiter>, bucket: Slot<Bucket>, cx: &mut Context) -> bool {
-        let row = || self.lines.get(self.row_of_line(bucket)?);
+    pub(super) fn waits_for_owners(&self, slot: Slot<Waiter>, bucket: Option<Slot<Bucket>>, cx: &mut Context) -> bool {
+        let row = || self.lines.get(self.row_of_line(bucket?)?);
         self.has_shares()
             && (cx.jobs.queues().next().is_some() || row().is_some_and(|row| row.is_unserved))
             && !self.owners_passed_by_waiter(slot, cx).is_empty()
+    }
+
+    /// The limit under which a waiter that nothing blocks [waits for owners](Limiter::waits_for_owners).
+    pub(super) fn limit_with_owners(
+        &self,
+        slot: Slot<Waiter>,
+        target: &Target,
+        cx: &mut Context,
+    ) -> Option<AppliedLimit> {
+        let has_shares = |limit| matches!(limit, LimitRef::Rule(rule) if self.rule_set.has_shares(rule));
+        let mut shared = target.limits.iter().filter(|it| it.is_in_force && it.requested > 0 && has_shares(it.limit));
+        let lent = shared.find(|it| self.waits_for_owners(slot, it.bucket, cx));
+        lent.copied().filter(|_| !bugs::is_on(Bug::RejoiningWaitersPassHandOut))
     }
 
     /// The claim of a share is ready. More of its items may follow, so the borrowers behind it are left to the job.
@@ -100,8 +113,7 @@ impl Limiter {
 
     /// Watches that have capacity, but for whose report earlier entries had no time: the lightest of each bucket.
     pub(crate) fn unreported_watches(&self, cx: &mut Context) -> Vec<(BucketId, u64)> {
-        let rows = cx.jobs.iter().filter_map(|job| if let Job::LimitLine(row) = job { Some(row.row()) } else { None });
-        let buckets = rows.take(UNSERVED_LINES_MAX).filter_map(|row| self.bucket_of_row(row));
+        let buckets = cx.jobs.limit_lines().take(UNSERVED_LINES_MAX).filter_map(|row| self.bucket_of_row(row.row()));
         let with_shares = buckets.flat_map(|bucket| self.share_buckets(self.buckets.get(bucket)).chain([bucket]));
         let watches = with_shares.inspect(|_| cx.work.spend(1)).filter_map(|it| self.watch_that_fits(it, cx.now_ms));
         watches.take(UNSERVED_LINES_MAX).collect()

@@ -103,7 +103,14 @@ impl Limiter {
                 }
                 self.report_ready_claim(slot);
             }
-            None => self.grant(slot, &target, cx),
+            None => match self.limit_with_owners(slot, &target, cx) {
+                Some(lent) => {
+                    self.enter_lines(slot, &target, lent, cx);
+                    let bucket = self.bucket_or_create(lent, &target);
+                    self.serve_later(bucket, cx);
+                }
+                None => self.grant(slot, &target, cx),
+            },
         }
     }
 
@@ -336,7 +343,7 @@ impl Limiter {
                 // Its caller has a moment to come back.
                 return;
             }
-            if cleared != Some(id) && self.waits_for_owners(slot, bucket, cx) {
+            if cleared != Some(id) && self.waits_for_owners(slot, Some(bucket), cx) {
                 return self.serve_later(bucket, cx);
             }
             let target = self.target_of_waiter(waiter, cx.now_ms);

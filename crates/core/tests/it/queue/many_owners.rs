@@ -173,3 +173,29 @@ fn a_share_gets_its_guarantee_however_its_items_and_workers_are_divided() {
         assert_eq!(losses(600, layout), [], "{layout:?}");
     }
 }
+
+/// The items of the share that start if the rule that has stopped the borrowers is raised just after their enqueue.
+fn started_after_rule_is_raised(guarantee: u64) -> usize {
+    let mut bench = Bench::new(config());
+    bench.rule("db", "pool=db", guarantee + SPARE);
+    bench.rule("stop", "kind=b", 0);
+    add_share_of(&mut bench, "kind=own", guarantee);
+    for _ in 0..guarantee {
+        bench.wait(dequeue("", 1, 60_000));
+    }
+    (0..BORROWERS).for_each(|_| request(&mut bench, Borrower::WaitingIncrement));
+    bench.try_enqueue((0..guarantee).map(|n| item(&format!("pool=db kind=own n={n}"), "own")).collect());
+    bench.set_limit("stop", guarantee);
+    bench.logged.finish_jobs();
+    assert_eq!(bench.logged.take_resolved().len() as u64, guarantee + SPARE, "all capacity is used");
+    bench.view().counts.in_flight as usize
+}
+
+#[test]
+fn failure_256_a_share_gets_its_guarantee_when_the_rule_of_waiting_borrowers_is_raised() {
+    assert_eq!(started_after_rule_is_raised(600), 600);
+    bugs::switch(Some(Bug::RejoiningWaitersPassHandOut));
+    let started = started_after_rule_is_raised(600);
+    bugs::switch(None);
+    assert!(started < 600);
+}
