@@ -47,7 +47,9 @@ impl Group {
             Call::Propose { .. } if self.turns_away(consensus.has_lost_majority()) => {
                 Ok(Answer::Proposed(Err(ProposeError::NotLeader { leader: None })))
             }
-            Call::Read(_) if self.turns_away(self.has_no_leader()) => Ok(Answer::Read(Err(ReadError::NoLeader))),
+            Call::Read(read) if !read.is_stale && self.turns_away(self.has_no_leader()) => {
+                Ok(Answer::Read(Err(ReadError::NoLeader)))
+            }
             Call::Propose { envelope, connection } => {
                 Ok(self.answer_propose(envelope, Caller { node: from, connection, part_of: None }).await)
             }
