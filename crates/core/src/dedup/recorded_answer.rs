@@ -169,6 +169,10 @@ impl RecordedCounter {
         Self { id, amount, held, revision, costs: counter.costs.clone() }
     }
 
+    pub(crate) fn revision(&self) -> Revision {
+        self.revision
+    }
+
     /// The counter that an increment added to.
     pub(crate) fn id(&self) -> Id {
         self.id

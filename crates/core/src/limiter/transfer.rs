@@ -210,8 +210,10 @@ impl Limiter {
                 self.rule_set.insert_override(Override { rule: self.imported_rule(rule), ..override_ });
             }
             LimitRows::Counters => {
-                let Counter { key_values, free, free_costs, .. } = parcel.open(shift);
-                self.add(&self.target(&key_values, cx.now_ms), Amounts::free(Demand::new(free, &free_costs)), cx);
+                let Counter { key_values, free, free_costs, free_since, .. } = parcel.open(shift);
+                let slot =
+                    self.add(&self.target(&key_values, cx.now_ms), Amounts::free(Demand::new(free, &free_costs)), cx);
+                self.counters.row_mut(slot).free_since = free_since;
             }
             LimitRows::Holds => {
                 let (mut hold, key_values, windows): (Hold, KeyValues, Box<[Id]>) = parcel.open(shift);

@@ -248,7 +248,8 @@ impl Space {
                 matches!(&**outcome, Outcome::Lock(granted) if self.locker.undo_lost_answer(granted, &mut self.cx))
             }
             RecordedAnswer::Incremented { counter, added, hold, costs, .. } => {
-                self.limiter.undo_lost_answer(counter.id(), &limiter::Demand::new(*added, costs), *hold, &mut self.cx)
+                let added = limiter::Demand::new(*added, costs);
+                self.limiter.undo_lost_answer((counter.id(), counter.revision()), &added, *hold, &mut self.cx)
             }
             RecordedAnswer::Dequeued(deliveries) | RecordedAnswer::Settled(_, deliveries) => {
                 self.queues.return_lost_deliveries(deliveries, &mut self.limiter, &mut self.cx)

@@ -460,6 +460,19 @@ fn cancelling_a_request_ends_its_wait_or_its_grant() {
     }
 }
 
+#[test]
+fn failure_258_a_cancellation_takes_nothing_from_a_counter_that_was_empty_since() {
+    let mut logged = Logged::default();
+    let granted = |logged: &mut Logged, name| drop(call(logged, name, increment(0)).1.expect("there is no limit"));
+    granted(&mut logged, "given back");
+    logged.call(Decrement { key_values: kv("a=1"), amount: 1, costs: Default::default() });
+    for name in ["first", "second"] {
+        granted(&mut logged, name);
+    }
+    check_replay_and_restore(&mut logged, 1);
+    assert_eq!(["given back", "first", "second"].map(|name| cancel(&mut logged, name)), [false, true, true]);
+}
+
 /// While its caller was away, the lock was used in another mode, or another session waits for the same upgrade.
 #[test]
 fn a_wait_that_became_impossible_ends_when_its_caller_is_back() {

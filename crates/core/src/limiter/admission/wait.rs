@@ -30,6 +30,8 @@
 //!
 //! Claims of the queue wait in the same wait queues ([`super::claim`]), where increments may pass them ([`Limiter::first_in_line`]).
 
+use willow_model::{Id, Revision};
+
 use super::{PendingIncrement, denial::DetailBudget, fairness::Requester, starving::Position};
 use crate::{
     Context, Outcome, Refusal, Reply, WaiterId,
@@ -484,12 +486,12 @@ impl Limiter {
         }
     }
 
-    /// Undoes an increment whose answer did not reach the caller. Returns whether any of it was left.
+    /// Undoes an increment whose answer did not reach the caller, and which gave its counter this revision. Returns whether any of it was left.
     pub(crate) fn undo_lost_answer(
         &mut self,
-        counter: willow_model::Id,
+        counter: (Id, Revision),
         added: &Demand,
-        hold: Option<willow_model::Id>,
+        hold: Option<Id>,
         cx: &mut Context,
     ) -> bool {
         match hold {
@@ -498,12 +500,12 @@ impl Limiter {
         }
     }
 
-    fn undo_increment(&mut self, counter: willow_model::Id, added: &Demand, cx: &mut Context) -> bool {
+    fn undo_increment(&mut self, (counter, revision): (Id, Revision), added: &Demand, cx: &mut Context) -> bool {
         let Some(slot) = self.counters.rows.slot(&counter) else { return false };
         // Less may be left if a request has set the counter or decremented it since.
         let row = self.counters.row(slot);
         let left = Demand { weight: added.weight.min(row.free), costs: added.costs.within(&row.free_costs) };
-        let is_left = left.weight > 0;
+        let is_left = left.weight > 0 && row.free_since <= revision;
         if is_left {
             let freed_buckets = self.subtract(slot, Amounts::free(left), cx);
             self.serve_due(freed_buckets, cx);

@@ -113,6 +113,9 @@ impl Limiter {
         let slot = target.counter.unwrap_or_else(|| self.create_counter(target));
         let counter = self.counters.row_mut(slot);
         let Amounts { demand, is_held } = amounts;
+        if !is_held && counter.free == 0 && cx.has(crate::Feature::AddedGrants) {
+            counter.free_since = revision;
+        }
         let (weight, costs) = counter.part_mut(is_held);
         *weight = weight.saturating_add(demand.weight);
         costs.add(&demand.costs);
@@ -144,6 +147,7 @@ impl Limiter {
             revision: Revision(0),
             free_costs: Costs::NONE,
             held_costs: Costs::NONE,
+            free_since: Revision(0),
         });
         self.counters.index.insert(slot.doc(), target.id, &target.key_values, &[]);
         self.counters.set_buckets_of(slot, buckets);

@@ -263,6 +263,9 @@ pub(in crate::limiter) struct Counter {
     /// The costs that belong to `held`.
     #[serde(rename = "+14 held_costs")]
     pub(in crate::limiter) held_costs: Costs,
+    /// When `free` last rose from 0. Nothing is left of earlier increments.
+    #[serde(rename = "+23 free_since")]
+    pub(in crate::limiter) free_since: Revision,
 }
 
 impl Counter {

@@ -20,7 +20,7 @@ shift_fields! {
     RuleWindow { rule, since, from_ms: log_time, zone }
     Override { id, rule, name, key_values, limit, revision, stage: not_moved, caller, guarantee: count, anchor }
     BucketStarts { id, rule, since, key_values, starts, awaited_by: not_moved, due_ms: log_time, reset, anchor, throttle, heirs: not_moved, attribution }
-    Counter { id, key_values, free: count, held: count, revision, free_costs, held_costs }
+    Counter { id, key_values, free: count, held: count, revision, free_costs, held_costs, free_since }
     Hold {
         id, counter, amount: count, ttl_ms: duration, expires_ms: log_time, give_back_ms: log_time, owner, since_ms: log_time,
         costs, charged,

@@ -326,7 +326,12 @@ fn a_grant_whose_answer_was_lost_is_undone() {
         let next = world.wait(&job, 1);
         let granted = Increment::reply(reply.unwrap()).unwrap();
         let hold = granted.hold.map(|hold| hold.id);
-        world.limiter.undo_lost_answer(granted.counter.id, &granted.amount.into(), hold, &mut world.cx);
+        world.limiter.undo_lost_answer(
+            (granted.counter.id, granted.counter.revision),
+            &granted.amount.into(),
+            hold,
+            &mut world.cx,
+        );
         assert_eq!(world.resolved(), [(next, true)]);
         assert_eq!(world.amount(&job), 1);
     }
