@@ -170,7 +170,6 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::NewcomerTakesOffers
         | Bug::BorrowersPassHandOut
         | Bug::RejoiningWaitersPassHandOut
-        | Bug::PartitionsNeedHome
         | Bug::NewRuleIgnoresWaiters
         | Bug::StalledShareBlocksOthers
         | Bug::AnyMajorityConfirmsRights

@@ -461,7 +461,7 @@ fn cancelling_a_request_ends_its_wait_or_its_grant() {
 }
 
 #[test]
-fn failure_258_a_cancellation_takes_nothing_from_a_counter_that_was_empty_since() {
+fn failure_257_a_cancellation_takes_nothing_from_a_counter_that_was_empty_since() {
     let mut logged = Logged::default();
     let granted = |logged: &mut Logged, name| drop(call(logged, name, increment(0)).1.expect("there is no limit"));
     granted(&mut logged, "given back");

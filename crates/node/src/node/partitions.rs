@@ -16,7 +16,6 @@ mod dequeue;
 mod exchange;
 mod global_limits;
 mod gone_callers;
-mod home_replicas;
 mod lender;
 mod locate;
 mod lost;
