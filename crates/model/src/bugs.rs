@@ -312,6 +312,8 @@ pub enum Bug {
     BorrowersPassHandOut,
     /// Limiter: the same for waiters that join their wait queues again, as after the change of a rule.
     RejoiningWaitersPassHandOut,
+    /// Partitions: requests for healthy partitions fail while the home has no majority.
+    PartitionsNeedHome,
     /// Limiter: a waiter that is too large for a new rule keeps holding others back where it waits.
     NewRuleIgnoresWaiters,
     /// Limiter: a request that has to wait until its own share uses less holds all other teams back.

@@ -170,6 +170,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::NewcomerTakesOffers
         | Bug::BorrowersPassHandOut
         | Bug::RejoiningWaitersPassHandOut
+        | Bug::PartitionsNeedHome
         | Bug::NewRuleIgnoresWaiters
         | Bug::StalledShareBlocksOthers
         | Bug::AnyMajorityConfirmsRights

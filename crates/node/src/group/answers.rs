@@ -47,7 +47,7 @@ impl Group {
             Call::Propose { .. } if self.turns_away(consensus.has_lost_majority()) => {
                 Ok(Answer::Proposed(Err(ProposeError::NotLeader { leader: None })))
             }
-            Call::Read(_) if self.turns_away(self.has_no_leader()) => Ok(Answer::Read(Err(ReadError::NoLeader))),
+            Call::Read(read) if self.turns_read_away(&read) => Ok(Answer::Read(Err(ReadError::NoLeader))),
             Call::Propose { envelope, connection } => {
                 Ok(self.answer_propose(envelope, Caller { node: from, connection, part_of: None }).await)
             }
@@ -100,6 +100,11 @@ impl Group {
             self.consensus.wake();
         }
         is_cut_off && !bugs::is_on(Bug::CutOffLeaderKeepsRequests)
+    }
+
+    /// A stale read needs no leader.
+    fn turns_read_away(&self, read: &SpaceRead) -> bool {
+        !read.is_stale && self.turns_away(self.has_no_leader())
     }
 
     /// Converts the time of a page to this group's clock, and returns the offset.

@@ -146,6 +146,29 @@ impl Destination {
         }
     }
 
+    /// The nodes to ask with [`Destination::read_replica`].
+    pub(crate) fn replicas(&self, this_node: NodeId) -> Vec<NodeId> {
+        let Self::Elsewhere(group) = self else { return vec![this_node] };
+        group.catalogue.replica.blocking_read(|state| {
+            let record = state.machine.catalogue().group(group.id.0);
+            record.iter().flat_map(|it| &it.members.nodes).copied().map(NodeId).collect()
+        })
+    }
+
+    /// Reads the state of one member. `None` if it does not answer, or refuses.
+    pub(crate) async fn read_replica(&self, node: NodeId, read: SpaceRead) -> Option<ReadReply> {
+        match self {
+            Self::Here(group) => group.answer_read(read).await.ok()?.ok(),
+            Self::Elsewhere(group) => {
+                let call = Call::Read(Box::new(read));
+                match group.catalogue.peers.call_within(READ_TIMEOUT, node, group.id, Lane::Client, call).await {
+                    Ok(Answer::Read(Ok(Ok(reply)))) => Some(*reply),
+                    _ => None,
+                }
+            }
+        }
+    }
+
     /// Reports callers that are gone to the leader of this group.
     pub(crate) fn reporter(&self) -> Arc<dyn CallerGoneReporter> {
         match self {

@@ -16,6 +16,7 @@ mod dequeue;
 mod exchange;
 mod global_limits;
 mod gone_callers;
+mod home_replicas;
 mod lender;
 mod locate;
 mod lost;

@@ -34,19 +34,22 @@ impl Router {
     pub(super) async fn check(&self, map: &PartitionMap, call: &Call, mut check: Check) -> Executed {
         let (target, began_ms) = (owner(map, value_of(map, &check)?), self.now_ms());
         check.bound.max_bytes /= map.partitions.len() as u64;
-        let (mut answer, mut has_asked) = (self.preview(target, call, &check).await?, false);
+        let (mut answer, mut asked_ms) = (self.preview(target, call, &check).await?, None);
         loop {
+            // What came before it asked for loans may have been an election, which says nothing about slow partitions.
+            let patience = Patience::after(asked_ms.map_or(0, |asked_ms| self.now_ms() - asked_ms));
             if let Some(mut checked) = answer
-                && !self.lacks_only_loans(map, &mut checked, Patience::after(self.now_ms() - began_ms)).await?
+                && !self.lacks_only_loans(map, &mut checked, patience).await?
             {
                 return Ok((limiter::Outcome::Checked(checked).into(), Receipt::default()));
             }
             let spent_ms = self.now_ms() - began_ms;
-            if std::mem::replace(&mut has_asked, true) {
+            if asked_ms.is_some() {
                 self.sleep((spent_ms / 4).clamp(2, POLL_MAX_MS)).await;
             }
             // If it is refused, the partition asks for the loans.
             let (outcome, receipt) = self.send(target, call, check.clone().into()).await?;
+            asked_ms.get_or_insert_with(|| self.now_ms());
             if spent_ms > BORROW_MS {
                 return Ok((outcome, receipt));
             }

@@ -83,7 +83,7 @@ impl Router {
             .request
             .filter(|id| (!id.is_unnamed() || is_check) && map.old_requests_until_ms > self.node.log_time_ms())
             && !command.is_renewal()
-            && self.is_recorded_at_home(Some(request)).await?
+            && Box::pin(self.is_old_request(request)).await?
         {
             return Box::pin(self.repeat_from_home(map, call, command)).await;
         }
@@ -159,7 +159,7 @@ impl Router {
         Ok(common)
     }
 
-    async fn is_recorded_at_home(&self, request: Option<willow_core::RequestId>) -> Result<bool> {
+    pub(super) async fn is_recorded_at_home(&self, request: Option<willow_core::RequestId>) -> Result<bool> {
         Ok(self.read(self.at_home(), Locate { request, ..Locate::default() }).await? == Location::Here)
     }
 

@@ -79,6 +79,14 @@ impl RoutingState {
     pub(super) fn known_map(&self) -> Option<Arc<PartitionMap>> {
         self.map.read().clone()
     }
+
+    pub(super) fn note_map(&self, read: Option<&PartitionMap>) {
+        let mut known = self.map.write();
+        // Before its first transfer, a space can lose its map again.
+        if known.as_ref().is_none_or(|known| known.epoch == 0 || read.is_some_and(|map| map.epoch > known.epoch)) {
+            *known = read.cloned().map(Arc::new);
+        }
+    }
 }
 
 /// Who sends a command. The parts of a command have the same sender, but request ids of their own.
@@ -273,12 +281,7 @@ impl Router {
     /// Reads the home, and notes its map.
     pub(super) async fn read_home(&self, is_stale: bool) -> Result<PartitionView> {
         let view = Self { is_stale, ..self.clone() }.read(self.at_home(), GetPartition).await?;
-        let (mut known, read) = (self.state.map.write(), view.partitioning.as_ref().map(|state| &state.map));
-        // Before its first transfer, a space can lose its map again.
-        if known.as_ref().is_none_or(|known| known.epoch == 0 || read.is_some_and(|map| map.epoch > known.epoch)) {
-            *known = read.cloned().map(Arc::new);
-        }
-        drop(known);
+        self.state.note_map(view.partitioning.as_ref().map(|state| &state.map));
         Ok(view)
     }
 
@@ -301,15 +304,22 @@ impl Router {
             }
             let spent_ms = now_ms - retries.began_ms;
             if matches!(error, ProposeError::Unavailable(_) | ProposeError::NoQuorum { .. }) {
-                // A sender that has failed at the end of a transfer cannot say that the values have moved.
-                let _for_next_request = self.within(RETRY_MAX_MS, self.read_home(true)).await;
+                // A sender that has failed at the end of a transfer cannot say that the values have moved. This is for the next request.
+                if self.within(RETRY_MAX_MS, self.read_home(true)).await.is_err() {
+                    self.read_map_from_replicas().await;
+                }
             }
             if !(is_paused(&error) || is_stale(&error)) || spent_ms > LEADER_TIMEOUT_MS {
                 return Err(error);
             }
             let before = self.state.known_map();
-            if is_stale(&error) {
-                self.read_home(self.is_stale).await?;
+            if is_stale(&error)
+                && let Err(error) = self.read_home(self.is_stale).await
+            {
+                self.read_map_from_replicas().await;
+                if self.state.known_map() == before {
+                    return Err(error);
+                }
             }
             if self.state.known_map() == before {
                 self.sleep((spent_ms / 4).clamp(2, RETRY_MAX_MS)).await;
