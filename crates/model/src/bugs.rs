@@ -312,6 +312,8 @@ pub enum Bug {
     BorrowersPassHandOut,
     /// Limiter: the same for waiters that join their wait queues again, as after the change of a rule.
     RejoiningWaitersPassHandOut,
+    /// Limiter: new requests pass the waiters that the change of a rule has yet to move.
+    NewcomersPassRecheck,
     /// Partitions: requests for healthy partitions fail while the home has no majority.
     PartitionsNeedHome,
     /// Limiter: a waiter that is too large for a new rule keeps holding others back where it waits.

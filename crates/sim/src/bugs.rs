@@ -170,6 +170,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::NewcomerTakesOffers
         | Bug::BorrowersPassHandOut
         | Bug::RejoiningWaitersPassHandOut
+        | Bug::NewcomersPassRecheck
         | Bug::PartitionsNeedHome
         | Bug::NewRuleIgnoresWaiters
         | Bug::StalledShareBlocksOthers

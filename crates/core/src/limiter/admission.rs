@@ -14,6 +14,7 @@ pub(super) mod preemption;
 pub(super) mod reclaimed;
 pub(super) mod shares;
 pub(super) mod starving;
+pub(super) mod unchecked;
 pub(super) mod wait;
 pub(super) mod waiting_items;
 pub(super) mod watch;
@@ -71,6 +72,7 @@ impl Limiter {
         for applied in &mut target.limits {
             applied.requested = self.needed(applied.limit, demand);
         }
+        self.find_unchecked(&mut target, demand);
         target
     }
 
@@ -86,18 +88,7 @@ impl Limiter {
     }
 
     fn target_of_counter(&self, id: Id, key_values: KeyValues, slot: Slot<Counter>) -> Target {
-        let applied = |bucket: &Slot<Bucket>| {
-            let limit = self.buckets.get(*bucket).limit;
-            AppliedLimit {
-                limit,
-                is_in_force: true,
-                bucket: Some(*bucket),
-                begun: None,
-                end: 0,
-                requested: 0,
-                allowance: u64::MAX,
-            }
-        };
+        let applied = |bucket: &Slot<Bucket>| AppliedLimit::new(self.buckets.get(*bucket).limit, Some(*bucket));
         let mut limits: Vec<AppliedLimit> = self.counters.buckets_of(slot).iter().map(applied).collect();
         if self.rule_set.changing > 0 {
             let all: Vec<LimitRef> = limits.iter().map(|applied| applied.limit).collect();
@@ -119,15 +110,7 @@ impl Limiter {
                 let start = values.len();
                 values_of(self.rule_set.pattern(limit), &pairs, &mut values);
                 let bucket = self.buckets.find(limit, &values[start..]);
-                applied.push(AppliedLimit {
-                    limit,
-                    is_in_force,
-                    bucket,
-                    begun: None,
-                    end: values.len(),
-                    requested: 0,
-                    allowance: u64::MAX,
-                });
+                applied.push(AppliedLimit { is_in_force, end: values.len(), ..AppliedLimit::new(limit, bucket) });
             }
         }
         Target { id, key_values, counter: None, limits: applied, values, now_ms: 0 }
@@ -157,7 +140,7 @@ impl Limiter {
             if !self.is_behind(target, applied, NEWCOMER) {
                 return reserved;
             }
-            Reserved { amount: u64::MAX.into(), waiters: reserved.waiters + line.blocked_here.len() }
+            Reserved { amount: u64::MAX.into(), waiters: reserved.waiters + line.blocked_here.len().max(1) }
         })
     }
 
@@ -174,7 +157,7 @@ impl Limiter {
     pub(super) fn allows(&self, target: &Target, applied: AppliedLimit, age: WaiterId) -> bool {
         let terms = self.rule_set.terms(applied.limit);
         if !applied.is_in_force || !terms.denies() || applied.requested == 0 {
-            return true;
+            return !applied.is_behind_unchecked(age);
         }
         let taken = self.used(applied) + self.withheld_from(applied.limit, &target.key_values, age);
         applied.allowance > 0

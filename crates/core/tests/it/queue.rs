@@ -34,6 +34,7 @@ mod quotas;
 pub(crate) mod random_model;
 mod reserved_items;
 mod rival_polls;
+mod rule_changes;
 mod search;
 pub(crate) mod shares;
 mod startable;

@@ -146,6 +146,9 @@ impl Limiter {
     /// The most that an item which comes now can get at once.
     pub(in crate::limiter) fn capacity_for_newcomers(&self, bucket: Slot<Bucket>, now_ms: u64) -> u64 {
         let bucket = self.buckets.get(bucket);
+        if self.has_unchecked(bucket) {
+            return 0;
+        }
         if let Some((limit, values)) = self.bucket_around(bucket) {
             return self.capacity_for_share(bucket, (limit, &values), now_ms);
         }

@@ -167,6 +167,9 @@ impl Limiter {
 
     /// Whether a waiter in the wait queue of this limit goes before a request of this age.
     pub(in crate::limiter) fn is_behind(&self, target: &Target, applied: AppliedLimit, age: WaiterId) -> bool {
+        if applied.is_behind_unchecked(age) {
+            return true;
+        }
         let Some(bucket) = applied.bucket.map(|bucket| self.buckets.get(bucket)) else { return false };
         if bucket.line.as_ref().is_none_or(|line| line.blocked_here.is_empty() || line.kept.contains(age)) {
             return false;
@@ -358,10 +361,16 @@ impl Limiter {
         target: &Target,
         cx: &mut Context,
     ) -> BucketId {
-        let watched = self.share_of(target, blocked_by.limit).unwrap_or(blocked_by);
+        let is_behind_unchecked = blocked_by.unchecked.is_some();
+        let watched = self.share_of(target, blocked_by.limit).filter(|_| !is_behind_unchecked).unwrap_or(blocked_by);
         let bucket = self.bucket_or_create(watched, target);
         self.await_capacity(bucket, cx);
-        self.bucket_id(bucket)
+        let id = self.bucket_id(bucket);
+        if is_behind_unchecked {
+            // This bucket may stay full for others, so the recheck has to end the watch.
+            self.rule_set.set_epoch(self.rule_set.rule_of(watched.limit), cx.next_revision());
+        }
+        id
     }
 
     /// Notes that the shares of this bucket may have capacity.

@@ -67,6 +67,7 @@ impl Limiter {
         self.waiters_by_age.insert(id, slot);
         cx.timers.set(deadline_ms, Timer::IncrementWait(slot.tag()));
         self.join_lines(slot, cx);
+        self.recheck_ahead_of(slot, cx);
         Ok(Outcome::Waiting(id))
     }
 
@@ -351,6 +352,8 @@ impl Limiter {
             let target = self.target_of_waiter(waiter, cx.now_ms);
             cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
             match self.where_to_wait(&target, id) {
+                // The recheck serves it, and then this wait queue.
+                Some(blocked_by) if blocked_by.bucket == Some(bucket) && blocked_by.is_behind_unchecked(id) => return,
                 Some(blocked_by) => {
                     self.note_unused_turn((slot, &target), bucket, cx);
                     self.leave_lines(slot);

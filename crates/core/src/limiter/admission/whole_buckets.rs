@@ -134,7 +134,7 @@ impl Limiter {
     }
 
     /// The limits that can deny a request.
-    pub(super) fn enforced(&self, target: &Target) -> impl Iterator<Item = AppliedLimit> {
+    pub(in crate::limiter) fn enforced(&self, target: &Target) -> impl Iterator<Item = AppliedLimit> {
         let can_deny = |it: &AppliedLimit| it.is_in_force && it.requested > 0 && self.rule_set.terms(it.limit).denies();
         target.limits.iter().copied().filter(can_deny)
     }

@@ -205,7 +205,10 @@ impl Limiter {
         let (mut buckets, mut positions, mut values) = (Vec::new(), BTreeMap::new(), Vec::new());
         for (number, (entry, target)) in check.entries.iter().zip(targets).enumerate() {
             let pairs = pairs(&entry.key_values);
-            for &applied in target.limits.iter().filter(|applied| applied.begun.is_some() && applied.requested > 0) {
+            let windows = || target.limits.iter().filter(|applied| applied.begun.is_some() && applied.requested > 0);
+            // An answer lists only limits that are in force, so these deny in the place of a former one.
+            let unchecked = windows().find_map(|applied| applied.unchecked);
+            for &applied in windows().filter(|applied| applied.is_counted) {
                 values.clear();
                 values_of(self.rule_set.pattern(applied.limit), &pairs, &mut values);
                 let Some((key, window)) = self.starts_key(applied.limit, &values, now_ms) else { continue };
@@ -213,7 +216,7 @@ impl Limiter {
                     buckets.push(CheckedBucket {
                         first: number,
                         entries: 0,
-                        applied: AppliedLimit { requested: 0, ..applied },
+                        applied: AppliedLimit { requested: 0, unchecked: None, ..applied },
                         key,
                         window,
                         amount: 0,
@@ -235,6 +238,7 @@ impl Limiter {
                 } else {
                     bucket.amount.max(amount)
                 };
+                bucket.applied.unchecked = bucket.applied.unchecked.or(unchecked);
                 bucket.applied.requested = bucket.applied.requested.max(applied.requested);
             }
         }

@@ -15,7 +15,7 @@ use crate::{
     },
     limits,
     table::Slot,
-    types::limit::Limit,
+    types::limit::{Limit, State},
 };
 
 /// Adds an override. It must have all keys of the rule, each with the same value as the rule or with any value if the
@@ -58,7 +58,7 @@ declare! {
 impl Limiter {
     pub(in crate::limiter) fn create_override(&mut self, command: CreateOverride, cx: &mut Context) -> Reply {
         let limit = self.add_override(command, cx)?;
-        let is_done = self.rule_set.stage(limit).is_some_and(Stage::is_in_force);
+        let is_done = self.state_of(limit) == Some(State::Active);
         let view = self.view_of(limit, cx);
         self.answer_when_done(limit, is_done, view, cx)
     }

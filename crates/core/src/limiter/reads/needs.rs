@@ -57,8 +57,8 @@ impl Limiter {
     }
 
     fn needs(&self, target: &Target, age: WaiterId) -> Vec<Need<LimitNeed>> {
-        let blocking = target.limits.iter().filter(|applied| !self.allows(target, **applied, age));
-        blocking.map(|applied| self.need(*applied, target, age)).collect()
+        let blocking = self.enforced(target).filter(|applied| !self.allows(target, *applied, age));
+        blocking.map(|applied| self.need(applied, target, age)).collect()
     }
 
     fn need(&self, applied: AppliedLimit, target: &Target, age: WaiterId) -> Need<LimitNeed> {

@@ -14,7 +14,7 @@ use crate::{
     },
     paging::{Listing, PageRead, Shown, indexed::Indexed, scope, with_fields::WithFields},
     table::Slot,
-    types::limit::{CounterView, Limit, OverrideView, RuleView},
+    types::limit::{CounterView, Limit, OverrideView, RuleView, State},
 };
 
 /// Most overlapping overrides that are named.
@@ -59,7 +59,7 @@ impl Limiter {
             name: override_.name.clone(),
             key_values: override_.key_values.clone(),
             limit: self.rule_set.terms(LimitRef::Override(slot)).limit,
-            state: override_.stage.state(),
+            state: self.state_of(LimitRef::Override(slot)).unwrap_or(State::Deleting),
             revision: override_.revision,
             overlaps: Vec::new(),
             guarantee: override_.guarantee,

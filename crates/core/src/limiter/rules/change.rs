@@ -13,7 +13,7 @@ use crate::{
         state::rows::{CounterScan, LimitRef, Override, Rule, Stage},
     },
     table::Slot,
-    types::limit::Outcome,
+    types::limit::{Outcome, State},
 };
 
 /// What it costs to move a counter into other buckets, in rows.
@@ -44,8 +44,23 @@ impl Limiter {
             && self.scan_counters(limit, cx)
             && self.finish_stage(limit, stage, cx)
         {}
+        if matches!(limit, LimitRef::Override(_))
+            && self.rule_set.caller(limit).is_some()
+            && self.state_of(limit) == Some(State::Active)
+        {
+            let view = self.view_of(limit, cx);
+            self.answer_caller(limit, Ok(view.into()), cx);
+        }
         self.serve_due(Vec::new(), cx);
         self.set_job(limit, cx);
+    }
+
+    /// The stage as readers see it. A new override or share is active when the waiters are under it.
+    pub(in crate::limiter) fn state_of(&self, limit: LimitRef) -> Option<State> {
+        let stage = self.rule_set.stage(limit)?;
+        let awaits_recheck = matches!(stage, Stage::TakingOver(scan) if scan.next == Slot::MIN)
+            && self.last_checked(self.rule_set.rule_of(limit)).is_some();
+        Some(if awaits_recheck { State::Counting } else { stage.state() })
     }
 
     /// Adds or removes the job of a rule or an override, as its row says.
@@ -104,11 +119,7 @@ impl Limiter {
             (Stage::Counting(_), LimitRef::Rule(_)) | (Stage::TakingOver(_) | Stage::Active, _) => Stage::Active,
             (Stage::Counting(_), LimitRef::Override(slot)) => {
                 // Channels that the rule blocks may fall under the override now: they are tried again.
-                let revision = self.rule_set.override_(slot).revision;
-                let rule = self.rule_set.rule_of(limit);
-                if let Some(rule) = self.rule_set.rules.get_mut(rule) {
-                    rule.epoch = revision;
-                }
+                self.rule_set.set_epoch(self.rule_set.rule_of(limit), self.rule_set.override_(slot).revision);
                 Stage::TakingOver(CounterScan::start(cx))
             }
             (Stage::HandingBack { .. }, _) => {
@@ -117,7 +128,7 @@ impl Limiter {
             (Stage::Removing { .. }, _) => return self.remove_limit(limit, cx),
         };
         self.enter_stage(limit, next, cx);
-        if matches!(stage, Stage::Counting(_)) {
+        if matches!(stage, Stage::Counting(_)) && self.state_of(limit) == Some(State::Active) {
             let view = self.view_of(limit, cx);
             self.answer_caller(limit, Ok(view.into()), cx);
         }

@@ -1,4 +1,5 @@
-//! After a change of a rule or its overrides, waiters and watchers under them are checked again, in steps.
+//! After a change of a rule or its overrides, waiters and watchers under them are checked again, in steps. For requests that come meanwhile,
+//! see [`crate::limiter::admission::unchecked`].
 
 use std::ops::Bound;
 
@@ -20,6 +21,12 @@ const COST_OF_WAITER: usize = 2;
 const COST_OF_BUCKET: usize = 8;
 /// What it costs to index an override under the rule's new name, in rows.
 const COST_OF_NAME: usize = 16;
+
+/// What a new waiter does of a recheck, in rows. This moves about four waiters.
+const ROWS_FOR_NEW_WAITER: usize = 64;
+
+/// [`Recheck::waiter`] when all are checked. Later waiters join the right wait queues by themselves.
+const ALL_CHECKED: WaiterId = WaiterId(u64::MAX);
 
 impl Limiter {
     /// Starts a recheck. If one is under way, it starts again, because it may have passed a waiter that this change
@@ -63,15 +70,47 @@ impl Limiter {
                 return false;
             }
             let (id, slot) = (*id, *slot);
-            *last = id;
+            self.set_last_checked(rule, last, id);
             cx.work.spend(COST_OF_WAITER);
             if self.waits_under(slot, rule) || self.is_newly_blocked(slot, rule, cx) {
                 self.leave_lines(slot);
                 self.join_lines(slot, cx);
             }
         }
+        if self.keeps_order_in_rechecks() {
+            self.set_last_checked(rule, last, ALL_CHECKED);
+        }
         self.serve_due(Vec::new(), cx);
         true
+    }
+
+    /// Admission reads it from the row.
+    fn set_last_checked(&mut self, rule: Slot<Rule>, last: &mut WaiterId, id: WaiterId) {
+        *last = id;
+        if let Some(recheck) = self.rule_set.rules.get_mut(rule).and_then(|rule| rule.recheck.as_mut()) {
+            recheck.waiter = id;
+        }
+    }
+
+    /// The youngest waiter that the recheck of a rule has passed, as long as others may follow.
+    pub(in crate::limiter) fn last_checked(&self, rule: Slot<Rule>) -> Option<WaiterId> {
+        let last = self.rule_set.rules.get(rule)?.recheck.as_ref()?.waiter;
+        (last != ALL_CHECKED && self.keeps_order_in_rechecks()).then_some(last)
+    }
+
+    fn keeps_order_in_rechecks(&self) -> bool {
+        !self.has_plain_wait_queues && !bugs::is_on(Bug::NewcomersPassRecheck)
+    }
+
+    /// A new waiter makes the recheck of its rule longer, so it does a part of that. Otherwise, a busy rule might never be done.
+    pub(in crate::limiter) fn recheck_ahead_of(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
+        let blocked_by = self.waiters.get(slot).and_then(|waiter| Some(waiter.lines.as_ref()?.blocked_by));
+        let rule = blocked_by.map(|limit| self.rule_set.rule_of(limit));
+        if let Some(rule) = rule.filter(|rule| self.last_checked(*rule).is_some()) {
+            let outer = cx.work.start_own(ROWS_FOR_NEW_WAITER);
+            self.continue_recheck(rule, cx);
+            cx.work.end_own(outer);
+        }
     }
 
     /// Whether a rule may begin to block waiters that are not in its wait queues, because it is new or has denied nothing.

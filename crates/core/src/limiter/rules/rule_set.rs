@@ -1,5 +1,6 @@
 //! Rules and overrides, and which of them a counter falls under.
 
+mod changing;
 mod succession;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -163,7 +163,7 @@ impl Limiter {
             self.buckets.note_long_values(bucket, &target.key_values);
             bucket
         };
-        target.limits.iter().map(find_or_create).collect()
+        target.limits.iter().filter(|applied| applied.is_counted).map(find_or_create).collect()
     }
 
     /// Subtracts from a counter and its buckets, and removes the counter at 0. The caller knows that the counter has so

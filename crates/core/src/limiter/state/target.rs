@@ -6,7 +6,7 @@ use super::{
     bucket::Bucket,
     rows::{Counter, LimitRef},
 };
-use crate::table::Slot;
+use crate::{WaiterId, table::Slot};
 
 /// A counter to which an amount is to be added.
 #[derive(Debug)]
@@ -29,6 +29,8 @@ pub(in crate::limiter) struct AppliedLimit {
     pub(in crate::limiter) limit: LimitRef,
     /// False while the limit is created or deleted: then it counts, but denies nothing.
     pub(in crate::limiter) is_in_force: bool,
+    /// False if it is only here for its [`AppliedLimit::unchecked`] waiter.
+    pub(in crate::limiter) is_counted: bool,
     /// `None` if this bucket does not exist yet.
     pub(in crate::limiter) bucket: Option<Slot<Bucket>>,
     /// If the limit has a window: what has started in it.
@@ -39,4 +41,27 @@ pub(in crate::limiter) struct AppliedLimit {
     pub(in crate::limiter) requested: u64,
     /// How much its [throttle](super::throttle) lets start. With 0, nothing does.
     pub(in crate::limiter) allowance: u64,
+    /// A waiter here that goes before younger requests, [whatever the limit allows](crate::limiter::admission::unchecked).
+    pub(in crate::limiter) unchecked: Option<WaiterId>,
+}
+
+impl AppliedLimit {
+    /// A limit that is in force, before anything is looked up.
+    pub(in crate::limiter) const fn new(limit: LimitRef, bucket: Option<Slot<Bucket>>) -> Self {
+        Self {
+            limit,
+            is_in_force: true,
+            is_counted: true,
+            bucket,
+            begun: None,
+            end: 0,
+            requested: 0,
+            allowance: u64::MAX,
+            unchecked: None,
+        }
+    }
+
+    pub(in crate::limiter) fn is_behind_unchecked(self, age: WaiterId) -> bool {
+        self.unchecked.is_some_and(|first| first < age)
+    }
 }

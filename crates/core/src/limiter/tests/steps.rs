@@ -9,7 +9,7 @@ use super::{
     random::Random,
     *,
 };
-use crate::context::jobs::Job;
+use crate::{context::jobs::Job, limiter::admission::fairness::NEWCOMER};
 
 struct Run {
     random: Random,
@@ -255,7 +255,9 @@ impl Run {
     }
 
     fn increment(&mut self) {
-        let (key_values, amount) = (self.random.counter(), 1 + self.random.below(3));
+        let waiting: Vec<_> = self.waiting.values().cloned().collect();
+        let equal = self.random.pick(&waiting).cloned().filter(|_| self.random.below(2) == 0);
+        let (key_values, amount) = equal.unwrap_or_else(|| (self.random.counter(), 1 + self.random.below(3)));
         let wait_ms = self.random.below(2) * 60_000;
         let increment = Increment {
             key_values: key_values.clone(),
@@ -267,13 +269,23 @@ impl Run {
             costs: Default::default(),
         };
         match self.run(Command::Increment(increment)) {
-            Ok(Answer::Limit(Outcome::Incremented(_))) => self.naive.add(&key_values, amount, 0),
+            Ok(Answer::Limit(Outcome::Incremented(_))) => self.granted(NEWCOMER, &(key_values, amount)),
             Ok(Answer::Waiting(waiter)) => {
                 self.waiting.insert(waiter, (key_values, amount));
             }
             Err(Refusal::Limit(Error::LimitReached { .. })) => {}
             other => panic!("{}: {other:?}", self.context),
         }
+    }
+
+    /// Under any limit, equal requests are served in FIFO order.
+    fn granted(&mut self, age: WaiterId, request: &(KeyValues, u64)) {
+        let limiter = &self.world.limiter;
+        let target = limiter.target_for(&request.0, &request.1.into(), self.world.cx.now_ms);
+        let passed = self.waiting.range(..age).find(|(_, older)| *older == request);
+        let is_limited = limiter.enforced(&target).next().is_some();
+        assert!(passed.is_none() || !is_limited, "{}: {age:?} has passed {passed:?}", self.context);
+        self.naive.add(&request.0, request.1, 0);
     }
 
     fn decrement(&mut self) {
@@ -309,9 +321,9 @@ impl Run {
     fn settle(&mut self) {
         loop {
             for (waiter, reply) in self.both(0, |world| std::mem::take(&mut world.cx.resolved)) {
-                if let Some((key_values, amount)) = self.waiting.remove(&waiter) {
+                if let Some(request) = self.waiting.remove(&waiter) {
                     if reply.is_ok() {
-                        self.naive.add(&key_values, amount, 0);
+                        self.granted(waiter, &request);
                     }
                 } else {
                     assert!(self.changes.remove(&waiter), "{}: {waiter:?} was answered twice", self.context);

@@ -189,11 +189,15 @@ impl Bench {
     }
 
     pub(crate) fn set_limit(&mut self, name: &str, limit: u64) {
+        self.set_limit_to(name, Limit::At(limit));
+    }
+
+    pub(crate) fn set_limit_to(&mut self, name: &str, limit: Limit) {
         let update = UpdateRule {
             rule: Selector::Name(name.into()),
             name: None,
             key_values: None,
-            limit: Limit::At(limit),
+            limit,
             mode: RuleMode::Enforce,
             if_match: None,
             zone: None,
