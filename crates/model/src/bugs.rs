@@ -314,6 +314,8 @@ pub enum Bug {
     RejoiningWaitersPassHandOut,
     /// Limiter: new requests pass the waiters that the change of a rule has yet to move.
     NewcomersPassRecheck,
+    /// Partitions: work that lacks a loan is refused as over its limit while nobody can lend.
+    MissingLenderLooksLikeLimit,
     /// Partitions: requests for healthy partitions fail while the home has no majority.
     PartitionsNeedHome,
     /// Limiter: a waiter that is too large for a new rule keeps holding others back where it waits.

@@ -1,7 +1,7 @@
 //! Checks in a partitioned space. As in any space, a refusal needs no log entry, also under a global limit.
 
 use willow_core::{
-    Operation as _,
+    Operation as _, Outcome,
     limiter::{self, Check, CheckStatus, Checked, CheckedLimit},
     partition::{PartitionError, PartitionMap, ValueHash},
     read::PreviewCheck,
@@ -51,6 +51,10 @@ impl Router {
             let (outcome, receipt) = self.send(target, call, check.clone().into()).await?;
             asked_ms.get_or_insert_with(|| self.now_ms());
             if spent_ms > BORROW_MS {
+                if matches!(&outcome, Outcome::Limit(limiter::Outcome::Checked(it)) if !it.is_allowed() && !it.is_counted)
+                {
+                    Box::pin(self.check_lender()).await?;
+                }
                 return Ok((outcome, receipt));
             }
             answer = Some(Check::reply(outcome).ok_or_else(unexpected)?);

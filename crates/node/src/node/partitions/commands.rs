@@ -35,7 +35,7 @@ impl Router {
     pub(super) async fn execute(&self, call: &Call, command: &Command) -> Executed {
         let (mut retries, mut progress) = (self.retries(), Progress::default());
         let error = loop {
-            let attempt = match self.state.known_map() {
+            let attempt = match self.map_for_attempt().await {
                 Some(map) => match self.attempt(&map, call, command, &mut progress).await {
                     Ok((Outcome::Partition(PartitionOutcome::SessionLeft(session)), receipt)) => {
                         receipt.received();

@@ -25,7 +25,6 @@ use willow_core::{
 use willow_model::bugs::{self, Bug};
 
 use super::{
-    global_limits::BORROW_MS,
     outages::Patience,
     repeats::Repeats,
     router::{Call, Executed, Part, Result, Router, is_cancelled, is_paused, matching, owner, whole},
@@ -127,9 +126,7 @@ impl Router {
                 .read(owner(map, hash), FindWork { queue: id_of(&dequeue.queue), requests: Vec::new(), poll: None })
                 .await?;
             let spent_ms = self.now_ms() - began_ms;
-            if spent_ms < BORROW_MS
-                && Box::pin(self.is_loan_coming(map, found.short, Patience::after(spent_ms))).await?
-            {
+            if Box::pin(self.is_loan_coming(map, found.short, spent_ms)).await? {
                 self.sleep(POLL_MS).await;
             } else if found.has_global_limits {
                 // A loan may have arrived since the attempt.
@@ -298,7 +295,7 @@ impl Search<'_> {
             }
             let (is_complete, spent_ms) = (found.len() == self.partitions.len(), router.now_ms() - began_ms);
             let short = found.into_iter().flat_map(|(_, work)| work.short).collect();
-            if spent_ms < BORROW_MS && router.is_loan_coming(self.map, short, Patience::after(spent_ms)).await? {
+            if router.is_loan_coming(self.map, short, spent_ms).await? {
                 (is_thorough, has_looked_again) = (false, false);
                 router.sleep(POLL_MS).await;
             } else if is_complete || std::mem::replace(&mut is_thorough, true) {

@@ -15,7 +15,7 @@ use willow_model::{
 
 use super::{
     locate::hash_of,
-    outages::Patience,
+    outages::{PROBE_MS, Patience},
     router::{Call, Executed, Result, Router, all, is_paused, owner},
 };
 use crate::{ProposeError, Unavailable};
@@ -178,16 +178,28 @@ impl Router {
         Ok((reports, down))
     }
 
-    /// Whether one of these buckets has enough free capacity for some work that waits for it.
+    /// Whether a dequeue goes on, because one of these buckets has enough free capacity for some work that waits for it.
     pub(super) async fn is_loan_coming(
         &self,
         map: &PartitionMap,
         mut short: Vec<GlobalBucket>,
-        patience: Patience,
+        spent_ms: u64,
     ) -> Result<bool> {
+        if spent_ms >= BORROW_MS {
+            return if short.is_empty() { Ok(false) } else { self.check_lender().await.map(|()| false) };
+        }
         short.sort_unstable();
         short.dedup();
-        Ok(self.total_usage(map, short, patience).await?.iter().any(|total| total.admits(total.need.max(1))))
+        let totals = self.total_usage(map, short, Patience::after(spent_ms)).await?;
+        Ok(totals.iter().any(|total| total.admits(total.need.max(1))))
+    }
+
+    /// A loan has not come in time. If nobody can lend, that is an outage, and no limit is reached.
+    pub(super) async fn check_lender(&self) -> Result<()> {
+        let router = Self { is_stale: false, ..self.clone() };
+        let can_lend = bugs::is_on(Bug::MissingLenderLooksLikeLimit)
+            || !self.node.inner.data.has_no_leader() && self.within(PROBE_MS, router.read_home(false)).await.is_ok();
+        if can_lend { Ok(()) } else { Err(ProposeError::Unavailable(Unavailable::NoLeader)) }
     }
 
     /// Shows the total usage of global limits, and removes those that only lack a loan. Returns these.
@@ -237,6 +249,7 @@ impl Router {
                     call.check_may_retry()?;
                     continue;
                 }
+                Box::pin(self.check_lender()).await?;
                 denied_by = unlent;
             }
             let waits_ms: Option<Vec<u64>> = denied_by.iter().map(|blocking| blocking.retry.after_ms()).collect();

@@ -1,6 +1,8 @@
 //! Keeps partitions in service while the home has no majority. Routing needs two facts of the home, and any of its replicas has them:
 //! a map, which may be old because partitions check it, and the records from before the partitioning, to which none is added.
 
+use std::sync::Arc;
+
 use futures_util::{
     FutureExt as _,
     future::{join_all, select_ok},
@@ -74,8 +76,23 @@ impl Router {
         }
     }
 
+    /// Notes a recent map, without waiting for an election.
+    pub(super) async fn refresh_map(&self, is_stale: bool) {
+        if self.within(REPLICAS_AFTER_MS, self.read_home(is_stale)).await.is_err() {
+            self.read_map_from_replicas().await;
+        }
+    }
+
+    /// The map for an attempt. Without one, it has to go to the home.
+    pub(super) async fn map_for_attempt(&self) -> Option<Arc<PartitionMap>> {
+        if self.state.known_map().is_none() {
+            Box::pin(self.refresh_map(true)).await;
+        }
+        self.state.known_map()
+    }
+
     /// Notes the newest map that a replica of the home has.
-    pub(super) async fn read_map_from_replicas(&self) {
+    async fn read_map_from_replicas(&self) {
         let note = |replica| async move {
             // A space can lose a map that has had no transfer.
             if let Some(map) = Replica::map(&replica).await.filter(|map| map.epoch > 0) {

@@ -31,7 +31,7 @@ impl Router {
     pub(super) async fn answer(&self, read: &Read) -> Result<ReadReply> {
         let mut retries = self.retries();
         loop {
-            let attempt = match self.state.known_map() {
+            let attempt = match self.map_for_attempt().await {
                 Some(map) => Box::pin(self.attempt_read(&map, read)).await,
                 None => self.read_plain(self.home, read.clone()).await,
             };
@@ -42,6 +42,10 @@ impl Router {
 
     async fn attempt_read(&self, map: &PartitionMap, read: &Read) -> Result<ReadReply> {
         let target = match read.route() {
+            // There can be none, and every query of counters or buckets asks for them.
+            _ if matches!(read, Read::GetIsolatedQueues(_)) && map.epoch > 0 => {
+                return Ok(ReadReply::GetIsolatedQueues(Vec::new()));
+            }
             ReadRoute::Home => self.at_home(),
             ReadRoute::Session(session) => {
                 let hash = self.locate_session(map, session, None, None).await?;

@@ -233,6 +233,8 @@ pub(super) struct Router {
 pub(super) struct Retries {
     began_ms: u64,
     attempted_ms: u64,
+    /// The map of the last attempt.
+    map: Option<Arc<PartitionMap>>,
 }
 
 impl Router {
@@ -291,7 +293,7 @@ impl Router {
 
     pub(super) fn retries(&self) -> Retries {
         let now_ms = self.now_ms();
-        Retries { began_ms: now_ms, attempted_ms: now_ms }
+        Retries { began_ms: now_ms, attempted_ms: now_ms, map: self.state.known_map() }
     }
 
     /// Prepares the next attempt, if the error is one that passes. Otherwise, returns it.
@@ -303,28 +305,27 @@ impl Router {
                 retries.began_ms = now_ms;
             }
             let spent_ms = now_ms - retries.began_ms;
+            let before = self.state.known_map();
             if matches!(error, ProposeError::Unavailable(_) | ProposeError::NoQuorum { .. }) {
-                // A sender that has failed at the end of a transfer cannot say that the values have moved. This is for the next request.
-                if self.within(RETRY_MAX_MS, self.read_home(true)).await.is_err() {
-                    self.read_map_from_replicas().await;
-                }
+                // A group that is down cannot say that its values have moved.
+                self.refresh_map(true).await;
             }
-            if !(is_paused(&error) || is_stale(&error)) || spent_ms > LEADER_TIMEOUT_MS {
+            let has_moved = matches!(error, ProposeError::Unavailable(Unavailable::NoLeader))
+                && retries.map.is_some()
+                && self.state.known_map() != retries.map;
+            if !(is_paused(&error) || is_stale(&error) || has_moved) || spent_ms > LEADER_TIMEOUT_MS {
                 return Err(error);
             }
-            let before = self.state.known_map();
-            if is_stale(&error)
-                && let Err(error) = self.read_home(self.is_stale).await
-            {
-                self.read_map_from_replicas().await;
+            if is_stale(&error) {
+                self.refresh_map(self.is_stale).await;
                 if self.state.known_map() == before {
-                    return Err(error);
+                    self.read_home(self.is_stale).await?;
                 }
             }
             if self.state.known_map() == before {
                 self.sleep((spent_ms / 4).clamp(2, RETRY_MAX_MS)).await;
             }
-            retries.attempted_ms = self.now_ms();
+            (retries.attempted_ms, retries.map) = (self.now_ms(), self.state.known_map());
             Ok(())
         })
     }

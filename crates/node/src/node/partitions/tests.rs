@@ -6,6 +6,7 @@ mod changed_grants;
 mod checks;
 mod deletion;
 mod erasure;
+mod home_outage;
 mod loans;
 mod moves;
 mod positions;

@@ -8,8 +8,8 @@ use willow_model::bugs::Bug;
 
 use super::shop::*;
 use crate::testing::queue::{dequeue, queue};
-use crate::testing::{Cluster, catches, sleep_ms, until};
-use crate::{Caller, GroupId, NodeId, Proposed};
+use crate::testing::{Cluster, catches, sleep_ms};
+use crate::{Caller, Proposed};
 
 async fn in_flight(shop: &Shop) -> u64 {
     shop.read(GetQueue { queue: queue() }).await.counts.in_flight
@@ -114,38 +114,6 @@ fn workers_go_on_while_a_partition_has_no_quorum() {
                 return false;
             }
         }
-        true
-    });
-}
-
-#[test]
-fn failure_258_a_partition_serves_while_the_home_has_no_majority() {
-    catches(&[Bug::PartitionsNeedHome], || async {
-        let mut cluster = Cluster::of(5).await;
-        let shop = Shop::create(&cluster).await;
-        let moving = cluster.node(1).isolate_space("shop", &[1, 2, 3].map(NodeId), None).await.unwrap();
-        until("it has moved", || cluster.hosts(GroupId(moving.moving_to.unwrap())) == [1, 2, 3]).await;
-        shop.try_run_as("old", enqueue([(0, 1)])).await.unwrap();
-        shop.change(resize(1)).await;
-        shop.change(PlanChange::Isolate { value: value(0), nodes: vec![3, 4, 5] }).await;
-        sleep_ms(10_000).await;
-        // This one has no map, and no replica of the home.
-        shop.crash(&mut cluster, 5).await;
-        for id in [1, 2] {
-            shop.crash(&mut cluster, id).await;
-        }
-        shop.restart(&mut cluster, 5).await;
-        sleep_ms(10_000).await;
-        let all = shop.nodes.lock().clone();
-        for only in all {
-            *shop.nodes.lock() = [only].into();
-            if !shop.serves(0, 15_000).await {
-                return false;
-            }
-        }
-        let old = RequestId::new("old");
-        let retried = cluster.node(4).propose_in(shop.space, enqueue([(0, 1)]).into(), old, Caller::default()).await;
-        assert!(retried.is_err(), "only the home can replay it: {retried:?}");
         true
     });
 }
