@@ -314,6 +314,8 @@ pub enum Bug {
     RejoiningWaitersPassHandOut,
     /// Limiter: new requests pass the waiters that the change of a rule has yet to move.
     NewcomersPassRecheck,
+    /// Limiter: the change of a rule serves borrowers before it has moved the younger waiters of a share.
+    RecheckServesBorrowersFirst,
     /// Partitions: work that lacks a loan is refused as over its limit while nobody can lend.
     MissingLenderLooksLikeLimit,
     /// Partitions: requests for healthy partitions fail while the home has no majority.

@@ -171,6 +171,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::BorrowersPassHandOut
         | Bug::RejoiningWaitersPassHandOut
         | Bug::NewcomersPassRecheck
+        | Bug::RecheckServesBorrowersFirst
         | Bug::MissingLenderLooksLikeLimit
         | Bug::PartitionsNeedHome
         | Bug::NewRuleIgnoresWaiters

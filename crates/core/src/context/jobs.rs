@@ -77,6 +77,12 @@ impl Jobs {
         jobs.map_while(|job| if let Job::LimitLine(line) = job { Some(*line) } else { None })
     }
 
+    /// The rules that have a job.
+    pub(crate) fn rules(&self) -> impl Iterator<Item = Slot<tag::Rule>> {
+        let jobs = self.open.range(Job::Rule(Slot::MIN)..);
+        jobs.map_while(|job| if let Job::Rule(rule) = job { Some(*rule) } else { None })
+    }
+
     /// The job whose turn it is. They take turns, so that none has to wait until another ends.
     pub(crate) fn next(&mut self) -> Option<Job> {
         let after = self.last.and_then(|last| {

@@ -6,6 +6,7 @@
 //!                                             └──► the job of the wait queue asks the queue first, which puts a claim ahead of it
 //! ```
 //! The Limiter knows only of items that a limit has denied. Those that wait for a later entry are known only to the queue.
+//! A borrower also waits during a [recheck](crate::limiter::rules::recheck), which goes by age and may bring younger waiters of a share.
 
 use willow_model::{
     KeyValues,
@@ -29,6 +30,8 @@ use crate::{
 
 /// The most wait queues that are looked at for [`Limiter::unreported_watches`].
 const UNSERVED_LINES_MAX: usize = 16;
+/// The most rules with a job that are looked at for [`Limiter::waits_for_recheck`].
+const CHANGING_RULES_MAX: usize = 64;
 
 impl Limiter {
     /// [`Limiter::owners_before`], if nothing blocks the request. It is a waiter, or comes now.
@@ -90,6 +93,14 @@ impl Limiter {
             && !self.owners_passed_by_waiter(slot, cx).is_empty()
     }
 
+    /// Whether it needs what is guaranteed to others, whose waiters a recheck may still bring.
+    pub(super) fn waits_for_recheck(&self, slot: Slot<Waiter>, cx: &mut Context) -> bool {
+        self.has_shares()
+            && cx.jobs.rules().take(CHANGING_RULES_MAX).any(|rule| self.last_checked(rule.row()).is_some())
+            && !bugs::is_on(Bug::RecheckServesBorrowersFirst)
+            && !self.owners_passed_by_waiter(slot, cx).is_empty()
+    }
+
     /// The limit under which a waiter that nothing blocks [waits for owners](Limiter::waits_for_owners).
     pub(super) fn limit_with_owners(
         &self,
@@ -99,7 +110,7 @@ impl Limiter {
     ) -> Option<AppliedLimit> {
         let has_shares = |limit| matches!(limit, LimitRef::Rule(rule) if self.rule_set.has_shares(rule));
         let mut shared = target.limits.iter().filter(|it| it.is_in_force && it.requested > 0 && has_shares(it.limit));
-        let lent = shared.find(|it| self.waits_for_owners(slot, it.bucket, cx));
+        let lent = shared.find(|it| self.waits_for_recheck(slot, cx) || self.waits_for_owners(slot, it.bucket, cx));
         lent.copied().filter(|_| !bugs::is_on(Bug::RejoiningWaitersPassHandOut))
     }
 

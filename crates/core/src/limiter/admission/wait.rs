@@ -110,7 +110,7 @@ impl Limiter {
                 Some(lent) => {
                     self.enter_lines(slot, &target, lent, cx);
                     let bucket = self.bucket_or_create(lent, &target);
-                    self.serve_later(bucket, cx);
+                    self.mark_due(bucket);
                 }
                 None => self.grant(slot, &target, cx),
             },
@@ -346,7 +346,8 @@ impl Limiter {
                 // Its caller has a moment to come back.
                 return;
             }
-            if cleared != Some(id) && self.waits_for_owners(slot, Some(bucket), cx) {
+            if self.waits_for_recheck(slot, cx) || cleared != Some(id) && self.waits_for_owners(slot, Some(bucket), cx)
+            {
                 return self.serve_later(bucket, cx);
             }
             let target = self.target_of_waiter(waiter, cx.now_ms);

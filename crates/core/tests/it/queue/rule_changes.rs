@@ -111,10 +111,13 @@ fn keeps_order(change: Change, newcomer: Newcomer) -> bool {
     }
     let passed = (0..20).filter(|_| request(&mut bench, newcomer)).count();
     bench.logged.finish_jobs();
-    let granted = bench.logged.take_resolved().into_iter().filter_map(|(waiter, reply)| {
-        matches!(reply, Ok(Outcome::Limit(limiter::Outcome::Incremented(_)))).then_some(waiter)
-    });
-    passed == 0 && granted.eq(waiters.into_iter().take(FITTING as usize))
+    passed == 0 && granted(&mut bench) == waiters[..FITTING as usize]
+}
+
+fn granted(bench: &mut Bench) -> Vec<WaiterId> {
+    let resolved = bench.logged.take_resolved().into_iter();
+    let granted = resolved.filter(|(_, reply)| matches!(reply, Ok(Outcome::Limit(limiter::Outcome::Incremented(_)))));
+    granted.map(|(waiter, _)| waiter).collect()
 }
 
 #[test]
@@ -181,4 +184,41 @@ fn a_new_share_is_answered_when_its_waiters_go_first() {
     bench.apply(Decrement { key_values, amount: 1, costs }).unwrap();
     bench.logged.finish_jobs();
     assert_eq!(bench.logged.take_resolved().into_iter().map(|(waiter, _)| waiter).collect::<Vec<_>>(), [owner]);
+}
+
+/// How many of the 10 that the limit allows go to a share of 5, whose waiters are younger than all borrowers.
+fn granted_to_share(change: Change, borrowers: usize) -> usize {
+    let mut bench = Bench::new(config());
+    bench.rule("db", "pool=db", 10);
+    add_share_of(&mut bench, "kind=own", 5);
+    match change {
+        Change::DeletedOverride => {
+            start(&mut bench, CreateOverride { name: "stop".into(), ..override_of("pool=db", 0) })
+        }
+        _ => bench.rule("stop", "step=1", 0),
+    }
+    (0..borrowers).for_each(|_| drop(bench.apply(increment("pool=db step=1 kind=b", 1, 60_000))));
+    let owners: Vec<_> = (0..5).map(|_| wait(&mut bench, increment("pool=db step=1 kind=own", 1, 60_000))).collect();
+    match change {
+        Change::DeletedOverride => {
+            start(&mut bench, DeleteOverride { rule: name("db"), override_: name("stop"), if_match: None })
+        }
+        Change::DeletedRule => start(&mut bench, DeleteRule { rule: name("stop"), if_match: None, successor: None }),
+        _ => bench.set_limit("stop", 100),
+    }
+    bench.logged.finish_jobs();
+    let granted = granted(&mut bench);
+    assert_eq!(granted.len(), 10, "{change:?}: all capacity is used");
+    granted.iter().filter(|waiter| owners.contains(waiter)).count()
+}
+
+#[test]
+fn failure_260_a_share_gets_its_guarantee_when_a_change_frees_older_borrowers() {
+    for change in [Change::DeletedOverride, Change::DeletedRule, Change::OpenedRule] {
+        assert_eq!([12, WAITERS].map(|borrowers| granted_to_share(change, borrowers)), [5, 5], "{change:?}");
+    }
+    bugs::switch(Some(Bug::RecheckServesBorrowersFirst));
+    let granted = granted_to_share(Change::DeletedOverride, 12);
+    bugs::switch(None);
+    assert_eq!(granted, 0);
 }
