@@ -138,12 +138,17 @@ impl Locker {
     /// Removes the lock if no session holds it or waits for it.
     fn drop_if_unused(&mut self, slot: Slot<Lock>, cx: &mut Context) {
         if let Some(lock) = self.locks.get(slot).filter(|lock| lock.is_unused()) {
-            if lock.unserved {
-                cx.jobs.remove(Job::LockLine(slot.tag()));
-            }
             self.changes.add(lock.id, &lock.key_values, 0);
-            self.index.0.remove(slot.doc());
-            self.locks.remove(slot);
+            self.remove_lock(slot, cx);
         }
+    }
+
+    /// Removes the row of a lock, with its job.
+    pub(super) fn remove_lock(&mut self, slot: Slot<Lock>, cx: &mut Context) {
+        if self.lock(slot).unserved {
+            cx.jobs.remove(Job::LockLine(slot.tag()));
+        }
+        self.index.0.remove(slot.doc());
+        self.locks.remove(slot);
     }
 }

@@ -111,8 +111,7 @@ impl Locker {
                 for session in self.lock(slot).holders.iter().map(|holder| holder.session).collect::<Vec<_>>() {
                     self.pin_session(session, key).held.remove(&slot);
                 }
-                self.index.0.remove(slot.doc());
-                self.locks.remove(slot);
+                self.remove_lock(slot, cx);
             }
             LockRows::Histories => self.histories.remove(Slot::at(row as usize)),
         }

@@ -1,7 +1,9 @@
 //! What follows running work to another partition: its recorded answer, its taking back, and its usage of rate limits.
 
+use futures_util::future::{join, join_all};
+use parking_lot::Mutex;
 use willow_core::RequestId;
-use willow_core::limiter::{Increment, Limit, ReleaseHold};
+use willow_core::limiter::{CreateRule, Increment, Limit, ReleaseHold};
 use willow_core::partition::PlanChange;
 use willow_core::queue::{Dequeue, GetQueue};
 use willow_model::bugs::Bug;
@@ -116,4 +118,40 @@ fn workers_go_on_while_a_partition_has_no_quorum() {
         }
         true
     });
+}
+
+#[test]
+fn failure_262_more_waiters_than_one_entry_can_remove_move_in_order() {
+    const WAITERS: u64 = 700;
+    for is_lock in [true, false] {
+        catches(&[], || async {
+            let cluster = Cluster::of(1).await;
+            let shop = &Shop::create(&cluster).await;
+            shop.run(CreateRule { key_values: key_values("tenant=t0"), ..global(Limit::At(1)) }).await;
+            let order = &Mutex::new(Vec::new());
+            let take = async |wait_ms| {
+                if is_lock { shop.run(lock(0, 0, wait_ms)).await } else { shop.run(hold(0, wait_ms)).await }
+            };
+            let give_back = async |held| {
+                if is_lock { shop.run(release_lock(&held)).await } else { shop.run(release_hold(&held)).await }
+            };
+            let first = take(0).await;
+            let wait = async |position: u64| {
+                sleep_ms(position * 10).await;
+                let held = take(600_000).await;
+                order.lock().push(position);
+                give_back(held).await;
+            };
+            let moving = async {
+                sleep_ms(WAITERS * 10 + 1_000).await;
+                shop.change(resize(1)).await;
+                sleep_ms(1_000).await;
+                shop.change(isolate(0)).await;
+                sleep_ms(1_000).await;
+                give_back(first).await;
+            };
+            join(join_all((0..WAITERS).map(wait)), moving).await;
+            order.lock().is_sorted()
+        });
+    }
 }
