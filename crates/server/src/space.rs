@@ -369,7 +369,7 @@ impl InSpace {
             Target::Counter(counter) => {
                 self.read_any(GetCounter { counter }, consistency).await.map(|view| view.key_values)
             }
-            Target::Rule(rule) => self.read_any(GetRule { rule }, consistency).await.map(|view| view.key_values),
+            Target::Rule(rule) => self.key_values_of_rule(rule).await,
             Target::Channel(queue, channel) => {
                 self.read_any(GetChannel { queue, channel }, consistency).await.map(|view| view.key_values)
             }
@@ -385,6 +385,16 @@ impl InSpace {
             (Err(failure), _) if failure.0.status == 404 => Ok(false),
             (Err(failure), _) => Err(failure),
         }
+    }
+
+    async fn key_values_of_rule(&self, rule: Selector) -> Result<KeyValues, Failure> {
+        // The whole view of a rule has sums, for which all partitions must answer.
+        if let Selector::Id(id) = rule
+            && let Some(key_values) = Box::pin(self.backend.key_values_of_rule(self.number, id)).await
+        {
+            return Ok(key_values);
+        }
+        Ok(self.read_any(GetRule { rule }, Consistency::Linearizable).await?.key_values)
     }
 
     /// Removes what the caller may not see from an error. A lock that was `hidden` from the operation gets its id back.

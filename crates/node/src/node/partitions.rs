@@ -27,6 +27,7 @@ mod reads;
 mod repeats;
 mod returning_workers;
 mod router;
+mod rule_lookup;
 mod scaling;
 mod sessions;
 mod startable;

@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::{FutureExt as _, future::join_all};
+use futures_util::{
+    FutureExt as _,
+    future::{join, join_all},
+};
 use willow_core::{
     ReadOperation, SpaceNumber,
     partition::{Expectation, GetPartition, GetSharedCursor, MappedPartition},
@@ -117,6 +120,14 @@ impl Router {
         })));
     }
 
+    /// Whether this node reaches neither the majority of the home nor that of the cluster.
+    async fn is_cut_off(&self) -> bool {
+        let reaches_cluster = async { Ok(self.node.inner.catalogue.read(|_| ()).await.is_ok()) };
+        let (home, cluster) =
+            join(self.within(PROBE_MS, self.read_home(false)), self.within(PROBE_MS, reaches_cluster)).await;
+        home.is_err() && cluster != Ok(true)
+    }
+
     /// `None` if the partition serves, or is gone.
     async fn examine(&self, space: SpaceNumber, since_ms: &mut u64) -> Option<Outage> {
         let is_paused = match self.within(PROBE_MS, self.read((space, Expectation::Any), GetPartition)).await {
@@ -125,7 +136,7 @@ impl Router {
             Err(_) => false,
         };
         // If this node is cut off, the partition may be serving others.
-        if !is_paused && self.within(PROBE_MS, self.read_home(false)).await.is_err() {
+        if !is_paused && self.is_cut_off().await {
             *since_ms = self.now_ms();
         }
         Some(Outage { lasted_ms: self.now_ms() - *since_ms, is_paused })

@@ -1,6 +1,6 @@
 //! A healthy partition while the home has only one replica left.
 
-use willow_core::limiter::Limit;
+use willow_core::limiter::{self, Limit};
 use willow_core::partition::PlanChange;
 use willow_core::queue::{Dequeue, GetIsolatedQueues};
 use willow_core::{Command, Outcome, RequestId};
@@ -84,5 +84,20 @@ fn failure_261_a_loan_that_nobody_can_give_is_an_outage_and_no_full_limit() {
             }
         }
         true
+    });
+}
+
+#[test]
+fn failure_263_one_healthy_partition_tells_who_may_see_a_rule() {
+    catches(&[], || async {
+        let (mut cluster, shop) = with_one_partition().await;
+        let Outcome::Limit(limiter::Outcome::Rule(rule)) = shop.run(rate("all", "via=gateway", 100)).await else {
+            panic!("a rule");
+        };
+        shop.change(PlanChange::Isolate { value: value(1), nodes: vec![1] }).await;
+        lose_home(&mut cluster, &shop).await;
+        let began_ms = now_ms();
+        let found = cluster.node(5).key_values_of_rule(shop.space, rule.id).await;
+        found == Some(rule.key_values) && now_ms() - began_ms < 1_000
     });
 }
