@@ -161,6 +161,10 @@ impl Future for Admitted {
         {
             response = Failure::from(problem).into_response();
         }
+        // This answer does not say what was granted, and no retry can ask for it. Without its receipt, a grant is revoked.
+        if receipts.written() == Some(false) && response.status().is_server_error() {
+            drop(receipts.take());
+        }
         record.responded(&mut response);
         let response = running.send(response, receipts);
         self.handled = None;

@@ -234,3 +234,24 @@ async fn failure_227_no_error_after_a_write_says_that_nothing_was_done() {
     assert!(increment("2").await.problem(ErrorCode::OutcomeUnknown).retryable);
     assert_eq!(increment("2").await.ok(200)["counter"]["amount"], 2);
 }
+
+#[tokio::test]
+async fn failure_264_an_unknown_outcome_without_a_request_id_leaves_no_grant() {
+    let guarded = shop(false).await;
+    let rule = json!({"name": "trial", "key_values": {"tenant": {"any": true}}, "limit": 0, "mode": "shadow"});
+    guarded.server.post("/v1/limiter/rules", &rule).await.ok(201);
+    let token = guarded.add("team", json!({"allow": ["worker"], "where": "tenant = \"a\""})).await;
+    let increment = || guarded.post(&token, "/v1/limiter/counters/increment", json!({"key_values": {"tenant": "a"}}));
+    increment().await.ok(200);
+    guarded.server.faults.fail_read(willow_node::ReadError::NoLeader);
+    assert!(!increment().await.problem(ErrorCode::OutcomeUnknown).retryable);
+    let amount = async || {
+        guarded.server.post("/v1/limiter/counters/query", &json!({})).await.ok(200)["items"][0]["amount"].take()
+    };
+    let revoked = async {
+        while amount().await != 1 {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), revoked).await.expect("the increment is revoked");
+}
