@@ -1,11 +1,11 @@
 //! Keeps partitions in service while the home has no majority. Routing needs two facts of the home, and any of its replicas has them:
 //! a map, which may be old because partitions check it, and the records from before the partitioning, to which none is added.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use futures_util::{
     FutureExt as _,
-    future::{join_all, select_ok},
+    future::{BoxFuture, join_all, select_ok},
 };
 use willow_core::{
     ReadOperation, RequestId,
@@ -59,20 +59,27 @@ impl Router {
     /// Whether the home has answered this request before the space was partitioned.
     pub(super) async fn is_old_request(&self, request: RequestId) -> Result<bool> {
         let ruled_out = async {
-            self.sleep(REPLICAS_AFTER_MS).await;
             let replicas = self.home_replicas().await;
             let ask = |it| async move { Replica::rules_out(it, request).await.then_some(()).ok_or(()) }.boxed();
-            !replicas.is_empty() && select_ok(replicas.iter().map(ask)).await.is_ok()
+            (!replicas.is_empty() && select_ok(replicas.iter().map(ask)).await.is_ok()).then_some(false)
         };
-        let mut ruled_out = ruled_out.boxed();
-        let mut at_leader = self.is_recorded_at_home(Some(request)).boxed();
+        self.ask_home_or(self.is_recorded_at_home(Some(request)).boxed(), ruled_out.boxed()).await
+    }
+
+    /// The answer of the home's leader. If that is late, one from `elsewhere` will do.
+    pub(super) async fn ask_home_or<T>(
+        &self,
+        mut at_leader: BoxFuture<'_, Result<T>>,
+        elsewhere: BoxFuture<'_, Option<T>>,
+    ) -> Result<T> {
+        let mut elsewhere = pin!(self.sleep(REPLICAS_AFTER_MS).then(|()| elsewhere));
         tokio::select! {
             biased;
             answer = &mut at_leader => match answer {
-                Err(ProposeError::Unavailable(_)) if ruled_out.await => Ok(false),
+                Err(error @ ProposeError::Unavailable(_)) => elsewhere.await.ok_or(error),
                 answer => answer,
             },
-            is_new = &mut ruled_out => if is_new { Ok(false) } else { at_leader.await },
+            other = &mut elsewhere => if let Some(answer) = other { Ok(answer) } else { at_leader.await },
         }
     }
 

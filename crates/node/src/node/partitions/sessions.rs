@@ -90,7 +90,8 @@ impl Router {
         }
         // The home comes first, because sessions move from there to a partition.
         let locate = Locate { id: Some(id), queue: None, request };
-        match (self.read(self.at_home(), locate).await?, wanted) {
+        let adopted = async { self.ask_all(map, id, locate).await.ok().flatten().map(Location::Value) };
+        match (self.ask_home_or(Box::pin(self.read(self.at_home(), locate)), Box::pin(adopted)).await?, wanted) {
             (Location::Value(hash) | Location::Recorded(hash), _) => Ok(Some(hash)),
             (Location::Bound(hash), _) | (Location::Here, Some(hash)) => {
                 Box::pin(self.bind(map, session, hash)).await.map(Some)

@@ -1,6 +1,7 @@
 //! A healthy partition while the home has only one replica left.
 
 use willow_core::limiter::{self, Limit};
+use willow_core::locker::{self, Acquire, CreateSession};
 use willow_core::partition::PlanChange;
 use willow_core::queue::{Dequeue, GetIsolatedQueues};
 use willow_core::{Command, Outcome, RequestId};
@@ -99,5 +100,18 @@ fn failure_263_one_healthy_partition_tells_who_may_see_a_rule() {
         let began_ms = now_ms();
         let found = cluster.node(5).key_values_of_rule(shop.space, rule.id).await;
         found == Some(rule.key_values) && now_ms() - began_ms < 1_000
+    });
+}
+
+#[test]
+fn failure_265_a_session_that_has_left_the_home_does_not_need_it() {
+    catches(&[], || async {
+        let (mut cluster, shop) = with_one_partition().await;
+        let started = shop.run(CreateSession { ttl_ms: 3_600_000, owner: None }).await;
+        let Outcome::Lock(locker::Outcome::Session(started)) = started else { panic!("{started:?}") };
+        let held = shop.run(Acquire { session: Some(started.session), ttl_ms: None, ..lock(0, 0, 0) }).await;
+        lose_home(&mut cluster, &shop).await;
+        send(&cluster, &shop, (5, "end"), release_lock(&held).into()).await.is_ok()
+            && send(&cluster, &shop, (4, "next"), lock(0, 0, 0).into()).await.is_ok()
     });
 }
