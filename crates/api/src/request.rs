@@ -21,6 +21,6 @@ pub struct CancelRequest {
 pub struct CancelReply {
     /// True if Willow has ended a wait, or has revoked what the request was given. If false, either the request has not
     /// arrived yet, and Willow will refuse it. Or what it was given has already ended. Or it has made a change that cannot be
-    /// undone, such as a session that has since taken a lock in a partitioned space.
+    /// undone, such as an enqueue.
     pub undone: bool,
 }
