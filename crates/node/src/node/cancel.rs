@@ -31,13 +31,16 @@ impl Inner {
         let incomplete = |error: &dyn std::fmt::Display| ProposeError::OutcomeUnknown {
             reason: format!("the request may still be active in a part of this space: {error}"),
         };
-        let known = self.catalogue.read_stale(of_queues).await;
         let (mut undone, listed) = match self.cancel_in(space, &cancel, caller).await {
             Ok(undone) => (undone, self.catalogue.read(of_queues).await.map_err(|error| incomplete(&error))),
-            Err(error) if known.is_empty() || matches!(error, ProposeError::Refused(_)) => return Err(error),
+            Err(error @ ProposeError::Refused(_)) => return Err(error),
+            Err(error) if self.catalogue.read_stale(of_queues).await.is_empty() => return Err(error),
             Err(error) => (false, Err(incomplete(&error))),
         };
-        let queues = listed.as_ref().unwrap_or(&known);
+        let queues = match &listed {
+            Ok(queues) => queues.clone(),
+            Err(_) => self.catalogue.read_stale(of_queues).await,
+        };
         for answer in join_all(queues.iter().map(|space| self.cancel_in(*space, &cancel, caller))).await {
             undone |= match answer {
                 // The queue has not left yet, or was deleted.
