@@ -39,6 +39,7 @@ use crate::{
         open_files::OpenFiles,
         threads::{SHORT_JSON_BYTES, Threads, ended_early},
     },
+    space::restricted::dequeue_in,
 };
 
 /// How long a call waits for news about the rights of its caller.
@@ -244,7 +245,15 @@ impl App {
         let mut command = disk::admit(&self.backend, space, command)?;
         // The log refuses the command if the identity has lost rights that this node still believes in.
         match &caller.principal {
-            Principal::Identity(one, _) => command = command.sent_by(one, caller.hidden.clone(), caller.as_sent),
+            Principal::Identity(one, _) => {
+                let filter = caller.filter_as_sent.as_deref().or_else(|| Some(&dequeue_in(&command)?.query.filter));
+                let has_one_partition = filter.is_some_and(|filter| self.backend.names_one_value(space, filter));
+                command = command.sent_by(one, caller.hidden.clone(), caller.as_sent);
+                if has_one_partition && let Command::OnBehalf(sent) = &mut command {
+                    // No earlier attempt can have taken items elsewhere, so it need not wait for other partitions.
+                    sent.grants_changed_ms = 0;
+                }
+            }
             Principal::Anonymous | Principal::Unrestricted => caller.hidden.hide_in(&mut command),
         }
         let (overlap, request_id, from) = (caller.overlap, caller.request_id, caller.from.in_part(caller.part_of));

@@ -9,7 +9,7 @@
 mod all_spaces;
 mod erased;
 mod isolated;
-mod restricted;
+pub(crate) mod restricted;
 pub(crate) mod shards;
 
 use std::{

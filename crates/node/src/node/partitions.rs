@@ -121,6 +121,13 @@ impl Node {
         self.inner.partitioned.get(space).is_some()
     }
 
+    /// Whether a filter allows only one value of the key by which a space is partitioned.
+    #[must_use]
+    pub fn names_one_value(&self, space: SpaceNumber, filter: &willow_query::Filter) -> bool {
+        let map = self.inner.partitioned.get(space).and_then(|state| state.known_map());
+        map.and_then(|map| ValueHash::allowed_by(&map.key, filter)).is_some_and(|hashes| hashes.len() == 1)
+    }
+
     fn router(&self, home: SpaceNumber) -> Router {
         Router {
             node: self.clone(),

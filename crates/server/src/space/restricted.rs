@@ -31,13 +31,21 @@ impl InSpace {
         Box::pin(async move {
             let caller = Caller { overlap: caller.overlap.at_most_in_turn(), ..caller };
             caller.turn.wait().await;
-            let as_sent = caller.request_id.and_then(|id| Fingerprint::as_sent(&operation.to_command(), Some(id)));
+            let sent = caller.request_id.map(|_| operation.to_command());
+            let as_sent = sent.as_ref().and_then(|sent| Fingerprint::as_sent(sent, caller.request_id));
+            let filter_as_sent = sent.and_then(|sent| Some(Arc::new(dequeue_in(&sent)?.query.filter.clone())));
             operation.restrict(&self.visibility().await?)?;
             let mut command = operation.into_command();
             let hidden = self.hidden_among(command.targets()).await?;
-            let queue = dequeued_from(&command).cloned();
+            let queue = dequeue_in(&command).map(|dequeue| dequeue.queue.clone());
             let scope = queue.as_ref().filter(|_| command.may_wait()).and_then(|queue| self.queue_scope(queue));
-            let caller = Caller { hidden: HiddenTargets::new(&hidden), as_sent, takes_from: scope.clone(), ..caller };
+            let caller = Caller {
+                hidden: HiddenTargets::new(&hidden),
+                as_sent,
+                filter_as_sent,
+                takes_from: scope.clone(),
+                ..caller
+            };
             let (receipts, own) = (caller.receipts.clone(), queue.as_ref().map(|_| Receipts::default()));
             let caller = Caller { receipts: own.clone().unwrap_or_else(|| receipts.clone()), ..caller };
             let proposed = tokio::select! {
@@ -109,11 +117,11 @@ impl InSpace {
     }
 }
 
-/// The queue from which a command takes items.
-fn dequeued_from(command: &Command) -> Option<&Selector> {
+/// The part of a command that takes items.
+pub(crate) fn dequeue_in(command: &Command) -> Option<&queue::Dequeue> {
     match command {
-        Command::Queue(queue::Command::Dequeue(dequeue)) => Some(&dequeue.queue),
-        Command::Queue(queue::Command::Settle(settle)) => Some(&settle.next.as_ref()?.queue),
+        Command::Queue(queue::Command::Dequeue(dequeue)) => Some(dequeue),
+        Command::Queue(queue::Command::Settle(settle)) => settle.next.as_deref(),
         _ => None,
     }
 }

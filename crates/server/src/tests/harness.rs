@@ -92,6 +92,7 @@ impl Harness {
             leaderless,
             is_cut_off: Default::default(),
             delays: Default::default(),
+            grants_changed_ms: Default::default(),
             propose,
             read,
             health,
@@ -324,6 +325,8 @@ pub(super) struct Faults {
     pub(super) is_cut_off: watch::Sender<bool>,
     /// How often it has caught up on identities meanwhile, and how many reads have begun to wait.
     pub(super) delays: watch::Sender<(u32, u32)>,
+    /// See [`willow_core::command::OnBehalf::grants_changed_ms`], of the last command that had it.
+    pub(super) grants_changed_ms: watch::Sender<u64>,
     /// How many proposals succeed first, and the error of the next.
     propose: Mutex<Option<(usize, ProposeError)>>,
     read: Mutex<Option<ReadError>>,
@@ -378,6 +381,9 @@ impl Backend for Faults {
         request_id: Option<RequestId>,
         from: Caller,
     ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
+        if let Command::OnBehalf(sent) = &command {
+            self.grants_changed_ms.send_replace(sent.grants_changed_ms);
+        }
         let mut planned = self.propose.lock().unwrap_or_else(PoisonError::into_inner);
         match planned.take() {
             Some((0, error)) => return Box::pin(std::future::ready(Err(error))),

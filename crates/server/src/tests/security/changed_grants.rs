@@ -461,3 +461,18 @@ async fn failure_247_a_request_that_outlasts_a_network_partition_obeys_a_revocat
         tokio::join!(guarded.post(&token, path, body), revoke).0.problem(expected);
     }
 }
+
+#[tokio::test]
+async fn failure_266_a_dequeue_that_names_its_tenant_needs_no_other_partition_after_a_change() {
+    let guarded = &shop(true).await;
+    enqueue(guarded, &["a", "b"]).await;
+    let identity = Identity::with(guarded, &["b"]).await;
+    for (number, tenants) in [&["a"][..], &[]].into_iter().enumerate() {
+        identity.grant(tenants).await;
+        for (test, asks_others) in [("= \"a\"", false), ("!= \"c\"", true)] {
+            let take = json!({"request_id": format!("{number} {asks_others}"), "query": tenant_query(test)});
+            identity.post("/v1/queues/q/dequeue", &take).await.ok(200);
+            assert_eq!(*guarded.server.faults.grants_changed_ms.borrow() > 0, asks_others, "{tenants:?} {test}");
+        }
+    }
+}
