@@ -7,7 +7,7 @@ require (
 	github.com/jackc/pgx/v5 v5.11.0
 	github.com/riverqueue/river v0.51.3
 	github.com/riverqueue/river/riverdriver/riverpgxv5 v0.51.3
-	github.com/willow-project/willow/clients/go v0.0.0-20270108214513-a091ab2ac414
+	github.com/willow-project/willow/clients/go v0.0.0-20270110031234-047ca92a436f
 	golang.org/x/sync v0.24.0
 )
 

@@ -64,7 +64,7 @@ require (
 	github.com/go-logr/logr v1.4.3
 	github.com/prometheus/client_golang v1.24.0
 	github.com/prometheus/client_model v0.6.2
-	github.com/willow-project/willow/clients/go v0.0.0-20270108214513-a091ab2ac414
+	github.com/willow-project/willow/clients/go v0.0.0-20270110031234-047ca92a436f
 	k8s.io/apimachinery v0.37.2
 )
 

@@ -3,7 +3,7 @@ module github.com/willow-project/willow/clients/go/limits
 go 1.26.0
 
 require (
-	github.com/willow-project/willow/clients/go v0.0.0-20270108214513-a091ab2ac414
+	github.com/willow-project/willow/clients/go v0.0.0-20270110031234-047ca92a436f
 	k8s.io/api v0.37.2
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2

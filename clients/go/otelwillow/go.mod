@@ -3,7 +3,7 @@ module github.com/willow-project/willow/clients/go/otelwillow
 go 1.26.0
 
 require (
-	github.com/willow-project/willow/clients/go v0.0.0-20270108214513-a091ab2ac414
+	github.com/willow-project/willow/clients/go v0.0.0-20270110031234-047ca92a436f
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
 	go.opentelemetry.io/otel/trace v1.48.0

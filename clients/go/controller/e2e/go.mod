@@ -125,9 +125,9 @@ require (
 
 require (
 	github.com/go-logr/logr v1.4.3
-	github.com/willow-project/willow/clients/go v0.0.0-20270108214513-a091ab2ac414
-	github.com/willow-project/willow/clients/go/controller v0.0.0-20270108214513-a091ab2ac414
-	github.com/willow-project/willow/clients/go/deployments v0.0.0-20270108214513-a091ab2ac414
+	github.com/willow-project/willow/clients/go v0.0.0-20270110031234-047ca92a436f
+	github.com/willow-project/willow/clients/go/controller v0.0.0-20270110031234-047ca92a436f
+	github.com/willow-project/willow/clients/go/deployments v0.0.0-20270110031234-047ca92a436f
 	k8s.io/api v0.37.2
 	k8s.io/apimachinery v0.37.2
 	k8s.io/apiserver v0.37.2
