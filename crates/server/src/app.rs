@@ -28,7 +28,7 @@ use crate::{
     auth::{PageKey, Principal, Quotas, SignedTokens},
     backend::{Backend, BoxFuture},
     caches::{AdaptiveRules, Forecasts, Overviews, StartableCounts},
-    caller::{Caller, Overlap},
+    caller::{Caller, Overlap, dequeue_in},
     convert::refusal,
     metrics::Metrics,
     reply::{Failure, HandlerResult, shutting_down},
@@ -39,7 +39,6 @@ use crate::{
         open_files::OpenFiles,
         threads::{SHORT_JSON_BYTES, Threads, ended_early},
     },
-    space::restricted::dequeue_in,
 };
 
 /// How long a call waits for news about the rights of its caller.
@@ -413,8 +412,11 @@ impl App {
     }
 
     /// Checks a caller again whom this node has identified without the catalogue. Its read may have succeeded only because the network is back.
-    pub(crate) async fn confirm_reader(&self, principal: &Principal) -> Result<(), Failure> {
-        if !self.backend.has_new_directory() {
+    pub(crate) async fn confirm_reader(&self, principal: &Principal, wanted: Consistency) -> Result<(), Failure> {
+        // See `check_reader`.
+        let is_from_leader = wanted == Consistency::Linearizable
+            || matches!(principal, Principal::Identity(..)) && self.backend.node().has_lost_catalogue();
+        if is_from_leader && !self.backend.has_new_directory() {
             self.catch_up_on_rights(Source::Leader).await?;
             self.confirm_rights(principal, None)?;
         }

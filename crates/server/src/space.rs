@@ -9,7 +9,7 @@
 mod all_spaces;
 mod erased;
 mod isolated;
-pub(crate) mod restricted;
+mod restricted;
 pub(crate) mod shards;
 
 use std::{

@@ -10,6 +10,7 @@ use futures_util::{FutureExt as _, future::Map};
 use http::{HeaderMap, Request, Version};
 use hyper::body::Incoming;
 use tower::{Layer as _, Service as _};
+use willow_api::Consistency;
 use willow_core::access::Permission;
 
 use super::{
@@ -178,14 +179,23 @@ impl Admit {
                 Err(failure) => return reject_after_delay(failure, running),
             }
         }
-        if renewed.directory && is_read_from_leader(&routed) && !self.app.backend.has_new_directory() {
-            return self.serve_unconfirmed(routed, running, caller);
+        if renewed.directory
+            && !self.app.backend.has_new_directory()
+            && let Some(consistency) = consistency_of_read(&routed)
+        {
+            return self.serve_unconfirmed(routed, running, caller, consistency);
         }
         self.serve(routed, running, caller)
     }
 
     /// A write is refused by its group if its caller has lost rights. Nothing refuses a read, so its response is withheld then.
-    fn serve_unconfirmed(&self, routed: Routed, running: Running, caller: Caller) -> Admitted {
+    fn serve_unconfirmed(
+        &self,
+        routed: Routed,
+        running: Running,
+        caller: Caller,
+        consistency: Consistency,
+    ) -> Admitted {
         let (app, principal, receipts) = (Arc::clone(&self.app), caller.principal.clone(), caller.receipts.clone());
         let admitted = self.serve(routed, running, caller);
         Admitted::later(async move {
@@ -193,7 +203,7 @@ impl Admit {
             if response.status().is_server_error() || receipts.written().is_some() {
                 return response;
             }
-            app.confirm_reader(&principal).await.map_or_else(IntoResponse::into_response, |()| response)
+            app.confirm_reader(&principal, consistency).await.map_or_else(IntoResponse::into_response, |()| response)
         })
     }
 
@@ -294,13 +304,12 @@ fn source_of(Routed { request, endpoint, .. }: &Routed) -> Source {
     let Some(endpoint) = endpoint else {
         return if request.uri().path() == METRICS { Source::ThisNode } else { Source::Public };
     };
-    let is_stale = || request.uri().query().is_some_and(|it| it.split('&').any(|pair| pair == "consistency=stale"));
     match endpoint.signature.callers {
         Callers::Public => Source::Public,
         Callers::With(permission) if is_about_this_node(permission) => Source::ThisNode,
         // The backups are not in the cluster, and are needed most when that has no leader.
         _ if endpoint.path.starts_with("/v1/cluster/backups") => Source::Replica,
-        _ if matches!(endpoint.effect, Effect::Reads | Effect::Queries | Effect::Watches) && is_stale() => {
+        _ if matches!(endpoint.effect, Effect::Reads | Effect::Queries | Effect::Watches) && is_stale(request) => {
             Source::Replica
         }
         // Groups and disks are repaired when the catalogue may have no leader.
@@ -313,12 +322,22 @@ fn source_of(Routed { request, endpoint, .. }: &Routed) -> Source {
 }
 
 /// A check that counts nothing is a read, too.
-fn is_read_from_leader(routed: &Routed) -> bool {
+fn is_stale(request: &Request<RawBody>) -> bool {
+    request.uri().query().is_some_and(|it| it.split('&').any(|pair| pair == "consistency=stale"))
+}
+
+/// `None` unless it reads what a Raft group stores.
+fn consistency_of_read(routed: &Routed) -> Option<Consistency> {
     let reads = |endpoint: &Endpoint| {
         matches!(endpoint.effect, Effect::Reads | Effect::Queries | Effect::Watches)
             || endpoint.signature.callers == Callers::With(Permission::LimitsCheck)
     };
-    routed.endpoint.is_some_and(reads) && source_of(routed) == Source::Leader
+    routed.endpoint.filter(|endpoint| reads(endpoint))?;
+    match source_of(routed) {
+        Source::Leader => Some(Consistency::Linearizable),
+        Source::Replica if is_stale(&routed.request) => Some(Consistency::Stale),
+        _ => None,
+    }
 }
 
 /// Refuses a caller who has used up the quota, but not at once. See [`REJECTION_DELAY`].

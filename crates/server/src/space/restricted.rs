@@ -3,7 +3,7 @@
 use std::{future::pending, sync::Arc};
 
 use willow_core::{
-    Command, Operation, Outcome, Refusal,
+    Operation, Outcome, Refusal,
     command::{
         request::Fingerprint,
         targets::{HiddenTargets, Target},
@@ -16,7 +16,7 @@ use super::{InSpace, Proposal, erased::ErasedOperation};
 use crate::{
     auth::{Principal, QueueScope},
     backend::BoxFuture,
-    caller::{Caller, Receipts},
+    caller::{Caller, Receipts, dequeue_in},
     convert::refusal,
     reply::Failure,
     visibility::Restrict,
@@ -114,14 +114,5 @@ impl InSpace {
         let (scope, had_items) = (self.scope.of_queue(queue), !items.is_empty());
         items.retain(|item| scope.contains(&item.key_values));
         had_items && items.is_empty()
-    }
-}
-
-/// The part of a command that takes items.
-pub(crate) fn dequeue_in(command: &Command) -> Option<&queue::Dequeue> {
-    match command {
-        Command::Queue(queue::Command::Dequeue(dequeue)) => Some(dequeue),
-        Command::Queue(queue::Command::Settle(settle)) => settle.next.as_deref(),
-        _ => None,
     }
 }

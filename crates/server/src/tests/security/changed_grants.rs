@@ -447,7 +447,8 @@ async fn failure_242_an_acquire_renews_no_lock_that_is_out_of_scope() {
 #[tokio::test]
 async fn failure_247_a_request_that_outlasts_a_network_partition_obeys_a_revocation() {
     let read = ("/v1/queues/q/items/query", json!({}), ErrorCode::RightsChanged);
-    for (path, body, expected) in [read, ("/v1/spaces", json!({"name": "new"}), ErrorCode::Unauthenticated)] {
+    let stale = ("/v1/queues/q/items/query?consistency=stale", json!({}), ErrorCode::RightsChanged);
+    for (path, body, expected) in [read, stale, ("/v1/spaces", json!({"name": "new"}), ErrorCode::Unauthenticated)] {
         let guarded = shop(false).await;
         let (token, faults) = (guarded.add("other", json!({"allow": ["admin"]})).await, &guarded.server.faults);
         faults.is_cut_off.send_replace(true);
