@@ -318,6 +318,8 @@ pub enum Bug {
     RecheckServesBorrowersFirst,
     /// Partitions: work that lacks a loan is refused as over its limit while nobody can lend.
     MissingLenderLooksLikeLimit,
+    /// Groups: a long change of a rule without a request id runs again if its space is isolated meanwhile.
+    LongChangeRunsTwice,
     /// Partitions: requests for healthy partitions fail while the home has no majority.
     PartitionsNeedHome,
     /// Limiter: a waiter that is too large for a new rule keeps holding others back where it waits.

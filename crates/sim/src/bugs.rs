@@ -173,6 +173,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::NewcomersPassRecheck
         | Bug::RecheckServesBorrowersFirst
         | Bug::MissingLenderLooksLikeLimit
+        | Bug::LongChangeRunsTwice
         | Bug::PartitionsNeedHome
         | Bug::NewRuleIgnoresWaiters
         | Bug::StalledShareBlocksOthers

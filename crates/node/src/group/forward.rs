@@ -67,8 +67,10 @@ impl NewCommand {
         let may_wait = command.may_wait();
         let call = CallId::first(entropy);
         // A command that may grant something always gets a request. Nodes need it to retry the command, and to report
-        // that the caller is gone.
-        let unnamed = command.may_grant().then(|| Request::unnamed(entropy, call, command.identity()));
+        // that the caller is gone. A change of a rule needs it to find its wait again if its space moves meanwhile.
+        let may_outlast_move = may_wait && command.is_definition() && !bugs::is_on(Bug::LongChangeRunsTwice);
+        let unnamed =
+            (command.may_grant() || may_outlast_move).then(|| Request::unnamed(entropy, call, command.identity()));
         let named = |id| Request { part_of, ..Request::new(id, &command, call) }.in_version(version);
         let request = request_id.map(named).or(unnamed);
         let is_retryable = request.is_some() || command.is_idempotent();

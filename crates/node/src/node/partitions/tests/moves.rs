@@ -1,17 +1,19 @@
 //! What follows running work to another partition: its recorded answer, its taking back, and its usage of rate limits.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
-use willow_core::RequestId;
-use willow_core::limiter::{CreateRule, Increment, Limit, ReleaseHold};
+use willow_core::limiter::{CreateRule, DeleteRule, Increment, Limit, ReleaseHold, Selector};
 use willow_core::partition::PlanChange;
 use willow_core::queue::{Dequeue, GetQueue};
+use willow_core::{Command, RequestId};
 use willow_model::bugs::Bug;
 
 use super::shop::*;
 use crate::testing::queue::{dequeue, queue};
-use crate::testing::{Cluster, catches, sleep_ms};
-use crate::{Caller, Proposed};
+use crate::testing::{Cluster, catches, sleep_ms, until};
+use crate::{Caller, GroupId, ProposeError, Proposed};
 
 async fn in_flight(shop: &Shop) -> u64 {
     shop.read(GetQueue { queue: queue() }).await.counts.in_flight
@@ -154,4 +156,37 @@ fn failure_262_more_waiters_than_one_entry_can_remove_move_in_order() {
             order.lock().is_sorted()
         });
     }
+}
+
+#[test]
+fn failure_267_a_long_change_without_a_request_id_runs_once_while_its_space_is_isolated() {
+    catches(&[Bug::LongChangeRunsTwice], || async {
+        let cluster = Cluster::of(3).await;
+        let shop = &Shop::create(&cluster).await;
+        let count = |n| {
+            shop.run(Increment { key_values: key_values(&format!("pool=all n={n}")), hold_ttl_ms: None, ..hold(0, 0) })
+        };
+        for first in (0..10_000).step_by(500) {
+            join_all((first..first + 500).map(count)).await;
+        }
+        let node = cluster.node(1);
+        let send = async |command: Command| {
+            node.propose_in(shop.space, command, None, Caller::default()).await?.outcome().await
+        };
+        let is_moved = AtomicBool::new(false);
+        let changing = async {
+            while !is_moved.load(Relaxed) {
+                send(global(Limit::At(1)).into()).await?;
+                send(DeleteRule { rule: Selector::Name("global".into()), if_match: None, successor: None }.into())
+                    .await?;
+            }
+            Ok::<_, ProposeError>(())
+        };
+        let moving = async {
+            let group = node.isolate_space("shop", &[], None).await.unwrap().moving_to.unwrap();
+            until("it has moved", || cluster.leader(GroupId(group)).is_some()).await;
+            is_moved.store(true, Relaxed);
+        };
+        join(changing, moving).await.0.is_ok()
+    });
 }
