@@ -3,15 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{
-    FutureExt as _,
-    future::{join, join_all},
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, join_all},
+    stream::FuturesUnordered,
 };
 use willow_core::{
     ReadOperation, SpaceNumber,
     partition::{Expectation, GetPartition, GetSharedCursor, MappedPartition},
 };
+use willow_model::bugs::{self, Bug};
 
-use super::router::{Outage, Result, Router, whole};
+use super::router::{Outage, Result, Router, all, whole};
 use crate::{Node, ProposeError};
 
 /// A partition that does not answer a read within this time counts as unreachable.
@@ -120,12 +122,21 @@ impl Router {
         })));
     }
 
-    /// Whether this node reaches neither the majority of the home nor that of the cluster.
+    /// Whether this node reaches no majority at all: not that of the cluster, of the home, or of any partition.
     async fn is_cut_off(&self) -> bool {
-        let reaches_cluster = async { Ok(self.node.inner.catalogue.read(|_| ()).await.is_ok()) };
-        let (home, cluster) =
-            join(self.within(PROBE_MS, self.read_home(false)), self.within(PROBE_MS, reaches_cluster)).await;
-        home.is_err() && cluster != Ok(true)
+        let cluster = async { self.node.inner.catalogue.read(|_| ()).await.is_ok() }.boxed();
+        let partitions = self.state.known_map().map(|map| all(&map)).unwrap_or_default();
+        let spaces = [self.home].into_iter().chain(partitions.into_iter().map(|partition| partition.space));
+        let ask = |space| {
+            Box::pin(async move {
+                // Mostly, the cluster answers before.
+                self.sleep(BRIEF_MS).await;
+                self.read((space, Expectation::Any), GetPartition).await.is_ok()
+            }) as BoxFuture<'_, bool>
+        };
+        let asking: FuturesUnordered<_> = spaces.map(ask).chain([cluster]).collect();
+        let reaches_one = async { Ok(asking.any(std::future::ready).await) };
+        self.within(PROBE_MS, reaches_one).await != Ok(true) || bugs::is_on(Bug::PartitionsNeedHome)
     }
 
     /// `None` if the partition serves, or is gone.

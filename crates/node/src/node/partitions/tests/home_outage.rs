@@ -58,7 +58,7 @@ fn failure_258_a_partition_serves_while_the_home_has_no_majority() {
         send(&cluster, &shop, (4, "early"), lock(0, 0, 0).into()).await.unwrap();
         lose_home(&mut cluster, &shop).await;
         for node in [5, 4, 3] {
-            if send(&cluster, &shop, (node, &node.to_string()), lock(0, node as u32, 0).into()).await.is_err() {
+            if send(&cluster, &shop, (node, &format!("at {node}")), lock(0, node as u32, 0).into()).await.is_err() {
                 return false;
             }
         }
@@ -113,5 +113,27 @@ fn failure_265_a_session_that_has_left_the_home_does_not_need_it() {
         lose_home(&mut cluster, &shop).await;
         send(&cluster, &shop, (5, "end"), release_lock(&held).into()).await.is_ok()
             && send(&cluster, &shop, (4, "next"), lock(0, 0, 0).into()).await.is_ok()
+    });
+}
+
+#[test]
+fn failure_268_a_partition_serves_dequeues_for_any_value_without_the_majority_of_the_cluster() {
+    catches(&[Bug::PartitionsNeedHome], || async {
+        let (mut cluster, shop) = with_one_partition().await;
+        shop.run(enqueue((2..30).map(|number| (0, number)))).await;
+        shop.change(PlanChange::Isolate { value: value(0), nodes: vec![3, 4, 5] }).await;
+        sleep_ms(10_000).await;
+        // The other partition is on the nodes 1, 4 and 5.
+        for id in [1, 2, 5] {
+            shop.crash(&mut cluster, id).await;
+        }
+        let take = || Dequeue { max_items: 1, lease_ms: Some(600_000), ..dequeue(0) }.into();
+        let mut is_served = Vec::new();
+        for request in 0..10 {
+            let answer = send(&cluster, &shop, (4, &format!("take {request}")), take()).await;
+            is_served.push(answer.is_ok_and(|taken| !deliveries(taken).is_empty()));
+        }
+        // The first ones find the outage.
+        is_served[3..].iter().all(|it| *it)
     });
 }
