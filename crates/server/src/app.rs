@@ -210,8 +210,10 @@ impl App {
         &self,
         space: (&str, SpaceNumber),
         command: Command,
-        caller: Caller,
+        mut caller: Caller,
     ) -> impl Future<Output = Result<Outcome, Failure>> {
+        caller.preferred_wait =
+            caller.preferred_wait.map(|preferred| crate::wait_interval::for_command(&command, preferred));
         // Commands and outcomes are large. This way, the future does not store them.
         let is_definition = command.is_definition();
         let proposing = self.start_proposal(space, command, &caller);
