@@ -16,7 +16,7 @@ use willow_model::{
 use super::{
     locate::hash_of,
     outages::{PROBE_MS, Patience},
-    router::{Call, Executed, Result, Router, all, is_paused, owner},
+    router::{Call, Executed, Result, Router, all, is_paused, is_stale, owner},
 };
 use crate::{ProposeError, Unavailable};
 
@@ -238,7 +238,14 @@ impl Router {
             };
             let refused_ms = self.now_ms();
             let patience = Patience::after(refused_ms - began_ms);
-            let unlent = Box::pin(self.correct_denials(map, (&mut denied_by, false), patience)).await?;
+            // Other values may have moved during its wait. Another attempt of the command would wait again.
+            let mut retries = self.retries();
+            let unlent = loop {
+                match Box::pin(self.correct_denials(&*self.map()?, (&mut denied_by, false), patience)).await {
+                    Err(error) if is_stale(&error) || is_paused(&error) => self.recover(error, &mut retries).await?,
+                    unlent => break unlent?,
+                }
+            };
             if denied_by.is_empty() {
                 if self.now_ms() + increment.wait_ms < began_ms + BORROW_MS {
                     // An election slows only the write, and a partition that is down only the read.

@@ -190,3 +190,26 @@ fn failure_267_a_long_change_without_a_request_id_runs_once_while_its_space_is_i
         join(changing, moving).await.0.is_ok()
     });
 }
+
+#[test]
+fn failure_270_a_wait_under_a_global_limit_ends_in_time_although_other_values_move() {
+    catches(&[], || async {
+        let (cluster, shop) = &partitioned(3, 1).await;
+        shop.change(isolate(0)).await;
+        shop.run(global(Limit::At(1))).await;
+        shop.run(hold(0, 0)).await;
+        // This node serves nothing else, so it does not learn of the move.
+        let node = cluster.node(cluster.leader(GroupId::DATA).unwrap() % 3 + 1);
+        shop.nodes.lock().remove(&node.id().0);
+        let began_ms = now_ms();
+        let waiting = async {
+            let answer = node.propose_in(shop.space, hold(0, 20_000).into(), None, Caller::default()).await;
+            answer.unwrap().outcome().await.is_err() && now_ms() - began_ms < 30_000
+        };
+        let moving = async {
+            sleep_ms(1_000).await;
+            shop.change(isolate(1)).await;
+        };
+        join(waiting, moving).await.0
+    });
+}
