@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt as _, StreamExt as _,
-    future::{BoxFuture, join_all},
+    future::{BoxFuture, join, join_all},
     stream::FuturesUnordered,
 };
 use willow_core::{
@@ -147,7 +147,8 @@ impl Router {
             Err(_) => false,
         };
         // If this node is cut off, the partition may be serving others.
-        if !is_paused && self.is_cut_off().await {
+        // It cannot say that its values have moved, so the map is read, too.
+        if !is_paused && join(self.is_cut_off(), self.refresh_map(false)).await.0 {
             *since_ms = self.now_ms();
         }
         Some(Outage { lasted_ms: self.now_ms() - *since_ms, is_paused })
