@@ -163,6 +163,16 @@ pub struct OnBehalf {
 }
 
 impl Command {
+    /// The part of it that takes items: a dequeue, or the `next` of a settlement.
+    #[must_use]
+    pub fn dequeue(&self) -> Option<&queue::Dequeue> {
+        match self {
+            Self::Queue(queue::Command::Dequeue(dequeue)) => Some(dequeue),
+            Self::Queue(queue::Command::Settle(settle)) => settle.next.as_deref(),
+            _ => None,
+        }
+    }
+
     /// The same command for an identity.
     #[must_use]
     pub fn on_behalf_of(self, right: access::Right) -> Self {

@@ -28,7 +28,7 @@ use crate::{
     auth::{PageKey, Principal, Quotas, SignedTokens},
     backend::{Backend, BoxFuture},
     caches::{AdaptiveRules, Forecasts, Overviews, StartableCounts},
-    caller::{Caller, Overlap, dequeue_in},
+    caller::{Caller, Overlap},
     convert::refusal,
     metrics::Metrics,
     reply::{Failure, HandlerResult, shutting_down},
@@ -247,7 +247,7 @@ impl App {
         // The log refuses the command if the identity has lost rights that this node still believes in.
         match &caller.principal {
             Principal::Identity(one, _) => {
-                let filter = caller.filter_as_sent.as_deref().or_else(|| Some(&dequeue_in(&command)?.query.filter));
+                let filter = caller.filter_as_sent.as_deref().or_else(|| Some(&command.dequeue()?.query.filter));
                 let has_one_partition = filter.is_some_and(|filter| self.backend.names_one_value(space, filter));
                 command = command.sent_by(one, caller.hidden.clone(), caller.as_sent);
                 if has_one_partition && let Command::OnBehalf(sent) = &mut command {

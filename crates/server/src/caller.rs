@@ -19,7 +19,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use willow_core::{Command, Outcome, PartOf, RequestId, queue};
+use willow_core::{Outcome, PartOf, RequestId};
 use willow_node::Receipt;
 
 use crate::{
@@ -62,15 +62,6 @@ pub(crate) struct Caller {
     pub(crate) has_unread_replies: bool,
     pub(crate) overlap: Overlap,
     pub(crate) turn: Turn,
-}
-
-/// The part of a command that takes items.
-pub(crate) fn dequeue_in(command: &Command) -> Option<&queue::Dequeue> {
-    match command {
-        Command::Queue(queue::Command::Dequeue(dequeue)) => Some(dequeue),
-        Command::Queue(queue::Command::Settle(settle)) => settle.next.as_deref(),
-        _ => None,
-    }
 }
 
 /// How a request stands to those that came with it on its connection. All of them get the responses that they would get

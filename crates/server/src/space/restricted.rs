@@ -16,7 +16,7 @@ use super::{InSpace, Proposal, erased::ErasedOperation};
 use crate::{
     auth::{Principal, QueueScope},
     backend::BoxFuture,
-    caller::{Caller, Receipts, dequeue_in},
+    caller::{Caller, Receipts},
     convert::refusal,
     reply::Failure,
     visibility::Restrict,
@@ -33,11 +33,11 @@ impl InSpace {
             caller.turn.wait().await;
             let sent = caller.request_id.map(|_| operation.to_command());
             let as_sent = sent.as_ref().and_then(|sent| Fingerprint::as_sent(sent, caller.request_id));
-            let filter_as_sent = sent.and_then(|sent| Some(Arc::new(dequeue_in(&sent)?.query.filter.clone())));
+            let filter_as_sent = sent.and_then(|sent| Some(Arc::new(sent.dequeue()?.query.filter.clone())));
             operation.restrict(&self.visibility().await?)?;
             let mut command = operation.into_command();
             let hidden = self.hidden_among(command.targets()).await?;
-            let queue = dequeue_in(&command).map(|dequeue| dequeue.queue.clone());
+            let queue = command.dequeue().map(|dequeue| dequeue.queue.clone());
             let scope = queue.as_ref().filter(|_| command.may_wait()).and_then(|queue| self.queue_scope(queue));
             let caller = Caller {
                 hidden: HiddenTargets::new(&hidden),

@@ -168,13 +168,8 @@ impl Repeats<'_> {
 impl Router {
     /// Repeats a request that the home has answered while it had values itself.
     pub(super) async fn repeat_from_home(&self, map: &PartitionMap, call: &Call, command: &Command) -> Executed {
-        let dequeue: Option<&Dequeue> = match command {
-            Command::Queue(queue::Command::Dequeue(dequeue)) => Some(dequeue),
-            Command::Queue(queue::Command::Settle(Settle { next: Some(next), .. })) => Some(next),
-            _ => None,
-        };
         let mut gathered = None;
-        if let (Some(dequeue), Some(request)) = (dequeue, call.request) {
+        if let (Some(dequeue), Some(request)) = (command.dequeue(), call.request) {
             let find = FindWork { queue: id_of(&dequeue.queue), requests: vec![request], poll: None };
             let found = self.find_answers(&all(map), &find).await?;
             gathered = self.gather(found, None, (call, dequeue), &[(request, command.clone())]).await?;
