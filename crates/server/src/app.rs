@@ -415,7 +415,7 @@ impl App {
 
     /// Checks a caller again whom this node has identified without the catalogue. Its read may have succeeded only because the network is back.
     pub(crate) async fn confirm_reader(&self, principal: &Principal, wanted: Consistency) -> Result<(), Failure> {
-        // See `check_reader`.
+        // `check_reader` makes a stale read linearizable in the second case.
         let is_from_leader = wanted == Consistency::Linearizable
             || matches!(principal, Principal::Identity(..)) && self.backend.node().has_lost_catalogue();
         if is_from_leader && !self.backend.has_new_directory() {

@@ -50,7 +50,7 @@ pub(crate) struct Caller {
     pub(crate) hidden: willow_core::command::targets::HiddenTargets,
     /// The fingerprint of its command before its grants narrowed that.
     pub(crate) as_sent: Option<willow_core::command::request::Fingerprint>,
-    /// The same for the filter of a dequeue.
+    /// The filter of its dequeue before its grants narrowed that.
     pub(crate) filter_as_sent: Option<Arc<willow_query::Filter>>,
     /// What it may take, if it is a dequeue that grants have narrowed.
     pub(crate) takes_from: Option<Arc<QueueScope>>,

@@ -321,12 +321,11 @@ fn source_of(Routed { request, endpoint, .. }: &Routed) -> Source {
     }
 }
 
-/// A check that counts nothing is a read, too.
 fn is_stale(request: &Request<RawBody>) -> bool {
     request.uri().query().is_some_and(|it| it.split('&').any(|pair| pair == "consistency=stale"))
 }
 
-/// `None` unless it reads what a Raft group stores.
+/// `None` unless it reads what a Raft group stores. A check that counts nothing is a read, too.
 fn consistency_of_read(routed: &Routed) -> Option<Consistency> {
     let reads = |endpoint: &Endpoint| {
         matches!(endpoint.effect, Effect::Reads | Effect::Queries | Effect::Watches)

@@ -129,7 +129,7 @@ impl Router {
         let spaces = [self.home].into_iter().chain(partitions.into_iter().map(|partition| partition.space));
         let ask = |space| {
             Box::pin(async move {
-                // Mostly, the cluster answers before.
+                // If the catalogue answers in this time, these reads are never sent.
                 self.sleep(BRIEF_MS).await;
                 self.read((space, Expectation::Any), GetPartition).await.is_ok()
             }) as BoxFuture<'_, bool>
