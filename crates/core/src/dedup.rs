@@ -7,8 +7,9 @@
 //!                                          └ cancelled: a retry is refused, unless the request has had an effect that stays
 //! ```
 //! Only requests that changed something are recorded. If a request was refused, a retry executes it again. For those
-//! that take several commands, see [`crate::PartOf`].
+//! that take several commands, see [`crate::PartOf`]. For waits that time out, see [`deadlines`].
 
+mod deadlines;
 mod recorded_answer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +46,7 @@ pub(crate) struct Record {
     answer: Answer,
     /// The calls that have got the answer, or will get it, as far as known.
     calls: Box<[CallId]>,
-    /// When the record may be forgotten. 0 while the request waits.
+    /// When the record may be forgotten. While the request waits, its deadline, or 0.
     expires_ms: u64,
     /// Number of answers that were recorded before this one.
     number: u64,
@@ -73,15 +74,18 @@ enum Answer {
     /// An encoded [`RecordedAnswer`].
     Known(Box<[u8]>),
     Cancelled,
+    /// No answer, but a note about another request: see [`deadlines`].
+    Deadline(u64),
 }
 
 shift_fields!(Record { id, command, answer, calls, expires_ms: log_time, number: count, value_hash, is_anchor, whole });
 
 impl Shift for Answer {
-    fn shift(&mut self, _: TimeShift) {
+    fn shift(&mut self, by: TimeShift) {
         match self {
             // Replies contain only durations, and a retry computes those of leases from the rows.
             Self::Waiting(_) | Self::Known(_) | Self::Cancelled => {}
+            Self::Deadline(at_ms) => *at_ms = by.time(*at_ms),
         }
     }
 }
@@ -152,6 +156,7 @@ impl Dedup {
             Answer::Waiting(waiter) => RequestStatus::Waiting(*waiter),
             Answer::Known(bytes) => RequestStatus::Answered(RecordedAnswer::decode(bytes)),
             Answer::Cancelled => RequestStatus::Cancelled,
+            Answer::Deadline(_) => RequestStatus::IdReused,
         }
     }
 
@@ -212,7 +217,7 @@ impl Dedup {
         self.insert(Record { calls: [call].into(), whole, ..Record::new(id, command, answer, expires_ms) }, version);
     }
 
-    /// Records the answer of a wait that has ended, or forgets the request if nothing was changed.
+    /// Records the answer of a wait that has ended, or keeps at most its deadline if nothing was changed.
     pub(crate) fn resolve(&mut self, waiter: WaiterId, reply: &Reply, now_ms: u64, version: LogVersion) {
         let Some(record) = self.waiting.get(&waiter).copied().and_then(|slot| self.remove(slot)) else { return };
         if let Ok(outcome) = reply
@@ -221,6 +226,8 @@ impl Dedup {
         {
             let answer = Answer::Known(RecordedAnswer::of(outcome, version).encode(version));
             self.insert(Record { answer, expires_ms: expires_ms(record.id, now_ms), ..record }, version);
+        } else {
+            self.note_deadline(record, reply, now_ms, version);
         }
     }
 
@@ -405,7 +412,7 @@ impl Record {
         match &self.answer {
             Answer::Waiting(waiter) => Some(LeftBehind::Wait(*waiter)),
             Answer::Known(bytes) => Some(LeftBehind::Answer(RecordedAnswer::decode(bytes))),
-            Answer::Cancelled => None,
+            Answer::Cancelled | Answer::Deadline(_) => None,
         }
     }
 

@@ -378,6 +378,9 @@ impl Space {
             && Dedup::is_recorded(request, outcome)
         {
             self.dedup.record(request, outcome, self.cx.now_ms, self.cx.version);
+            if matches!(outcome, Outcome::Waiting(_)) {
+                self.keep_deadline(&request.id);
+            }
         }
         reply
     }

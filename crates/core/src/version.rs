@@ -308,6 +308,8 @@ features! {
     BestItemFirst = 23,
     /// An identity that loses no rights keeps its waits, and a retry is recognized whatever the grants of its caller are by then.
     AddedGrants = 23,
+    /// The retry of a wait whose end no caller has seen keeps the deadline of that wait.
+    KeptDeadlines = 23,
 }
 
 /// This build is too old for the log.

@@ -320,6 +320,8 @@ pub enum Bug {
     MissingLenderLooksLikeLimit,
     /// Groups: a long change of a rule without a request id runs again if its space is isolated meanwhile.
     LongChangeRunsTwice,
+    /// Retries: a wait that has timed out before its resend, or that a paused partition has sent away, begins again in full.
+    RetryWaitsAnew,
     /// Partitions: requests for healthy partitions fail while the home has no majority.
     PartitionsNeedHome,
     /// Limiter: a waiter that is too large for a new rule keeps holding others back where it waits.

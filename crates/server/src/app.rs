@@ -210,10 +210,8 @@ impl App {
         &self,
         space: (&str, SpaceNumber),
         command: Command,
-        mut caller: Caller,
+        caller: Caller,
     ) -> impl Future<Output = Result<Outcome, Failure>> {
-        caller.preferred_wait =
-            caller.preferred_wait.map(|preferred| crate::wait_interval::for_command(&command, preferred));
         // Commands and outcomes are large. This way, the future does not store them.
         let is_definition = command.is_definition();
         let proposing = self.start_proposal(space, command, &caller);

@@ -39,7 +39,6 @@ mod space;
 mod trace_context;
 mod views;
 mod visibility;
-mod wait_interval;
 
 #[cfg(test)]
 mod tests;

@@ -174,6 +174,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::RecheckServesBorrowersFirst
         | Bug::MissingLenderLooksLikeLimit
         | Bug::LongChangeRunsTwice
+        | Bug::RetryWaitsAnew
         | Bug::PartitionsNeedHome
         | Bug::NewRuleIgnoresWaiters
         | Bug::StalledShareBlocksOthers

@@ -198,6 +198,12 @@ impl RequestId {
         self.part(u32::MAX as usize - 1)
     }
 
+    /// The id of the record that keeps the deadline of this request's last wait.
+    pub(crate) fn of_deadline(self) -> Self {
+        // Each wait looks for it, so it takes no hashing.
+        Self { request: self.request.map(|byte| !byte), ..self }
+    }
+
     /// Whether the client gave the request no id. Then only a node can retry it.
     #[must_use]
     pub fn is_unnamed(&self) -> bool {

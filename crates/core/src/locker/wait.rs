@@ -86,6 +86,12 @@ impl Locker {
         self.serve(Changes { held_anew, ..Changes::of(locks) }, cx);
     }
 
+    /// When a wait times out, and its timer. `None` if it is not a waiter of the Locker.
+    pub(crate) fn deadline_of(&mut self, waiter: WaiterId) -> Option<(&mut u64, Timer)> {
+        let slot = self.waiters.slot(&waiter)?;
+        Some((&mut self.waiters.get_mut(slot)?.deadline_ms, Timer::LockWait(slot.tag())))
+    }
+
     /// Takes a waiter out of its wait queues and of the table.
     pub(super) fn unlink_waiter(&mut self, slot: Slot<Waiter>, cx: &mut Context) -> Waiter {
         let waiter = self.waiters.remove(slot).expect("a waiter in line is stored");

@@ -32,7 +32,7 @@ use crate::{
     Context, LogVersion, Refusal, Reply, SpaceNumber, WaiterId,
     access::Reach,
     answer::Lookup,
-    context::changes::NewChanges,
+    context::{changes::NewChanges, timer::Timer},
     ids::{Selector, id_of},
     limiter::{Charge, Demand, LimitNeed, Limiter, state::rows::Rule},
     paging::{
@@ -271,6 +271,10 @@ impl Queues {
 
     pub(crate) fn change_wait(&mut self, waiter: WaiterId, wanted: Dequeue) {
         dequeue::change_wait(&mut self.consumers, waiter, wanted)
+    }
+
+    pub(crate) fn deadline_of(&mut self, waiter: WaiterId) -> Option<(&mut u64, Timer)> {
+        dequeue::deadline_of(&mut self.consumers, waiter)
     }
 
     pub(crate) fn wait_expired(&mut self, slot: Slot<Consumer>, cx: &mut Context) {

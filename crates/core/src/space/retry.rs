@@ -105,7 +105,23 @@ impl Space {
         }
     }
 
+    /// If this request waits, records its deadline. That of an earlier wait applies if no caller has seen how that one ended.
+    pub(crate) fn keep_deadline(&mut self, request: &RequestId) {
+        let Some(waiter) = self.dedup.wait_of(request).filter(|_| self.cx.has(Feature::KeptDeadlines)) else { return };
+        let Self { locker, limiter, queues, dedup, cx, .. } = self;
+        let wait =
+            locker.deadline_of(waiter).or_else(|| limiter.deadline_of(waiter)).or_else(|| queues.deadline_of(waiter));
+        let Some((deadline_ms, timer)) = wait else { return };
+        let kept_ms = dedup.set_deadline(request, *deadline_ms).max(cx.now_ms);
+        if kept_ms < *deadline_ms {
+            cx.timers.reset(timer, Some(std::mem::replace(deadline_ms, kept_ms)), Some(kept_ms));
+        }
+    }
+
     pub(crate) fn caller_gone(&mut self, command: &CallerGone) -> Reply {
+        if self.dedup.misses_timeout(command) {
+            self.keep_deadline(&command.request);
+        }
         match self.dedup.call_gone(command) {
             Some(LeftBehind::Wait(_)) if bugs::is_on(Bug::AbsentCallerServed) => {}
             Some(LeftBehind::Wait(waiter)) if command.for_good => self.end_wait(waiter),

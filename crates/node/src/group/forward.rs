@@ -160,8 +160,10 @@ impl Group {
         match self.propose_here(encoded, caller).await {
             Ok(CommandAnswer::Done(outcome)) => Ok(Proposed::Done(outcome, receipt)),
             Ok(CommandAnswer::Waiting(wait)) => {
+                let state = Arc::default();
+                let receipt = receipt.with_state(&state);
                 let outcome = async move { receipt.attach(wait.await) };
-                Ok(Proposed::Waiting(PendingOutcome::new(outcome, Arc::clone(&self.tasks), Arc::default())))
+                Ok(Proposed::Waiting(PendingOutcome::new(outcome, Arc::clone(&self.tasks), state)))
             }
             Err(error) => receipt.attach(Err(error)).map(done),
         }

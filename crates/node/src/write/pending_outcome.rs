@@ -54,7 +54,8 @@ pub struct PendingOutcome {
 
 impl PendingOutcome {
     /// Waits for the outcome, but not longer than `patience`. After that, this returns `None`, and the caller can retry its
-    /// request. Until it does, but only for [`CALLER_AWAY_MS`], it keeps its position in the wait queue and whatever it is granted.
+    /// request. Until it does, but only for [`CALLER_AWAY_MS`], it keeps its position in the wait queue and whatever it is granted,
+    /// and does not wait anew if it has timed out.
     ///
     /// Once `outdated` is ready, the retry may wait elsewhere, and this wait would not learn of its answer. So it is granted nothing more.
     pub async fn within(
@@ -70,13 +71,17 @@ impl PendingOutcome {
         let sleep = tasks.sleep(Duration::from_millis(CALLER_AWAY_MS));
         drop(tasks.spawn(Box::pin(async move {
             let granted = async {
+                let state = Arc::clone(&self.state);
                 // The receipt is dropped with this future.
-                let _granted = tokio::select! {
+                let answer = tokio::select! {
                     biased;
-                    granted = self => granted?,
-                    () = outdated => return Ok(()),
+                    answer = self => answer,
+                    () = outdated => return,
                 };
-                std::future::pending::<Result<(), ProposeError>>().await
+                if answer.as_ref().is_ok_and(|(outcome, _)| outcome.has_changed()) {
+                    std::future::pending::<()>().await;
+                }
+                state.report_timeouts();
             };
             futures_util::future::select(std::pin::pin!(granted), sleep).await;
         })));
@@ -102,7 +107,7 @@ struct PartialWait<'a> {
 
 impl PartialWait<'_> {
     fn copy_state(&self) {
-        let WaitState { is_left, is_answered } = &*self.pending.state;
+        let WaitState { is_left, is_answered, .. } = &*self.pending.state;
         is_left.store(self.whole.is_left.load(Ordering::Relaxed), Ordering::Relaxed);
         is_answered.store(self.whole.is_answered.load(Ordering::Relaxed), Ordering::Relaxed);
     }
@@ -112,6 +117,7 @@ impl Drop for PartialWait<'_> {
     /// Its receipt is dropped after this, and needs to know why.
     fn drop(&mut self) {
         self.copy_state();
+        self.whole.timed_out.lock().append(&mut self.pending.state.timed_out.lock());
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
 use willow_core::command::CallerGone;
 use willow_core::{Outcome, SpaceNumber};
 use willow_model::bugs::{self, Bug};
@@ -36,6 +37,15 @@ pub(crate) struct WaitState {
     pub(crate) is_left: AtomicBool,
     /// The request has waited in several partitions and has its answer, so the remaining waits keep no position.
     pub(crate) is_answered: AtomicBool,
+    /// The waits that have ended with nothing. If the caller does not learn of that, its retry must not wait anew.
+    pub(crate) timed_out: Mutex<Vec<(GoneCaller, Arc<dyn CallerGoneReporter>)>>,
+}
+
+impl WaitState {
+    /// Tells the log that the caller has seen no timeout.
+    pub(crate) fn report_timeouts(&self) {
+        std::mem::take(&mut *self.timed_out.lock()).into_iter().for_each(|(gone, reporter)| reporter.report(gone));
+    }
 }
 
 /// Stands for a caller until the answer has reached it.
@@ -49,21 +59,21 @@ pub struct Receipt {
     unreported: Option<(GoneCaller, Arc<dyn CallerGoneReporter>)>,
     /// An attempt ended without an answer, so it may have had an effect.
     may_have_effect: bool,
-    /// Only for the copy of a wait that has no outcome yet. See [`Receipt::with_state`].
-    copy: Option<Arc<WaitState>>,
+    /// Only while the command has no outcome. See [`Receipt::with_state`].
+    wait: Option<Arc<WaitState>>,
     /// That of another part of the answer.
     next: Option<Box<Self>>,
 }
 
 impl Receipt {
     pub(crate) fn new(gone: GoneCaller, reporter: Arc<dyn CallerGoneReporter>) -> Self {
-        Self { unreported: Some((gone, reporter)), may_have_effect: false, copy: None, next: None }
+        Self { unreported: Some((gone, reporter)), may_have_effect: false, wait: None, next: None }
     }
 
     /// The copy of a wait is mostly dropped because another partition has answered. It then keeps no position, whose end would need
     /// another log entry. In every other case, it keeps its position like any wait.
     pub(crate) fn with_state(mut self, state: &Arc<WaitState>) -> Self {
-        self.copy = self.unreported.as_ref().filter(|(gone, _)| gone.is_deferrable).map(|_| Arc::clone(state));
+        self.wait = self.unreported.as_ref().map(|_| Arc::clone(state));
         self
     }
 
@@ -111,7 +121,14 @@ impl Receipt {
     /// Adds this receipt to the outcome. If the command certainly had no effect, there is nothing to take back, and
     /// nothing is reported.
     pub(crate) fn attach(mut self, answer: Result<Outcome, ProposeError>) -> Result<(Outcome, Self), ProposeError> {
-        self.copy = None;
+        let got_nothing =
+            matches!(&answer, Err(ProposeError::Refused(_))) || answer.as_ref().is_ok_and(|it| !it.has_changed());
+        if let (Some(wait), Some((gone, reporter))) = (self.wait.take(), &self.unreported)
+            && got_nothing
+            && !gone.gone.for_good
+        {
+            wait.timed_out.lock().push((GoneCaller { is_deferrable: false, ..*gone }, Arc::clone(reporter)));
+        }
         match answer {
             Ok(outcome) => {
                 self.unreported.iter_mut().for_each(|(gone, _)| gone.is_deferrable = false);
@@ -132,7 +149,7 @@ impl Drop for Receipt {
         if let Some((mut gone, reporter)) = self.unreported.take() {
             let ends =
                 |copy: &WaitState| copy.is_answered.load(Ordering::Relaxed) || bugs::is_on(Bug::CopyLosesPosition);
-            gone.gone.for_good |= self.copy.as_deref().is_some_and(ends);
+            gone.gone.for_good |= gone.is_deferrable && self.wait.as_deref().is_some_and(ends);
             reporter.report(gone);
         }
     }
@@ -146,7 +163,6 @@ impl std::fmt::Debug for Receipt {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use parking_lot::Mutex;
     use willow_core::{CallId, RequestId};
 
     use super::*;

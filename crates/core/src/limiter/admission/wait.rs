@@ -456,6 +456,13 @@ impl Limiter {
         }
     }
 
+    /// When a wait times out, and its timer. `None` if it is not a waiting increment.
+    pub(crate) fn deadline_of(&mut self, waiter: WaiterId) -> Option<(&mut u64, Timer)> {
+        let slot = self.waiters.slot(&waiter)?;
+        let WaiterKind::Increment { deadline_ms, .. } = &mut self.waiters.get_mut(slot)?.kind else { return None };
+        Some((deadline_ms, Timer::IncrementWait(slot.tag())))
+    }
+
     /// Ends a wait because a limit is reached. Does nothing if it is not a waiter of the Limiter.
     pub(crate) fn refuse_wait(&mut self, id: WaiterId, refusal: impl FnOnce(Error) -> Refusal, cx: &mut Context) {
         let Some(slot) = self.waiters.slot(&id) else { return };

@@ -10,7 +10,7 @@ use willow_model::{
 use super::release::release_unstarted;
 use crate::{
     Context, Feature, LogVersion, Refusal, Reply, WaiterId,
-    context::jobs::Job,
+    context::{jobs::Job, timer::Timer},
     limiter::Limiter,
     limits,
     paging::draw::mix,
@@ -146,6 +146,13 @@ pub(in crate::queue) fn change_wait(consumers: &mut Table<Consumer>, waiter: Wai
     if let Some(consumer) = consumers.slot(&waiter).and_then(|slot| consumers.get_mut(slot)) {
         consumer.dequeue = Arc::new(wanted);
     }
+}
+
+/// When the `wait_ms` of a consumer ends, and its timer. `None` if it only waits for a search, or for the rest of its batch.
+pub(in crate::queue) fn deadline_of(consumers: &mut Table<Consumer>, waiter: WaiterId) -> Option<(&mut u64, Timer)> {
+    let slot = consumers.slot(&waiter)?;
+    let consumer = consumers.get_mut(slot).filter(|it| it.dequeue.wait_ms > 0 && it.batch.is_empty())?;
+    Some((&mut consumer.deadline_ms, Timer::ConsumerWait(slot.tag())))
 }
 
 /// Ends the wait of a consumer whose deadline has come.

@@ -63,6 +63,7 @@ impl Space {
             RowKind::Limit(kind) => self.limiter.owner_of_row(kind, row, key),
             RowKind::Queue(kind) => self.queues.owner_of_row(kind, row),
             RowKind::Requests if self.dedup.records.at(row).is_cancellation() => RowOwner::Everyone,
+            RowKind::Requests if self.dedup.records.at(row).is_deadline_of_any_value() => RowOwner::Everyone,
             RowKind::Requests => {
                 let record = self.dedup.records.at(row);
                 let of_grant = || {

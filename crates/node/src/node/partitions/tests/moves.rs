@@ -213,3 +213,67 @@ fn failure_270_a_wait_under_a_global_limit_ends_in_time_although_other_values_mo
         join(waiting, moving).await.0
     });
 }
+
+#[test]
+fn failure_269_a_wait_ends_in_time_although_it_times_out_before_its_resend() {
+    for (nodes, partitions) in [(1, 0), (3, 0), (3, 3)] {
+        catches(&[Bug::RetryWaitsAnew], || async move {
+            let cluster = Cluster::of(nodes).await;
+            let shop = &Shop::create(&cluster).await;
+            if partitions > 0 {
+                shop.change(resize(partitions)).await;
+            }
+            shop.run(global(Limit::At(1))).await;
+            shop.run(hold(0, 0)).await;
+            shop.run(lock(0, 0, 0)).await;
+            let mut is_in_time = true;
+            // The timeout comes just before, at and after `STILL_WAITING`. The resend comes before and after the report of it.
+            let times = [4_950, 4_999, 5_000, 5_500, 10_000].into_iter().flat_map(|ms| [(ms, 0), (ms, 1), (ms, 700)]);
+            for (wait_ms, pause_ms) in times {
+                let commands: [Command; 3] =
+                    [lock(0, 0, wait_ms).into(), hold(0, wait_ms).into(), dequeue(wait_ms).into()];
+                for (number, command) in commands.iter().enumerate() {
+                    let request = format!("wait {number} {wait_ms} {pause_ms}");
+                    // After an answer, the same id waits anew.
+                    for _ in 0..2 {
+                        let began_ms = now_ms();
+                        let spent_ms = || (now_ms() - began_ms) as u64;
+                        while matches!(shop.try_wait_as(&request, command, 5_000).await, Ok(None))
+                            && spent_ms() < 20_000
+                        {
+                            sleep_ms(pause_ms).await;
+                        }
+                        is_in_time &= (wait_ms - 50..wait_ms + 1_500).contains(&spent_ms());
+                    }
+                }
+            }
+            is_in_time
+        });
+    }
+}
+
+#[test]
+fn failure_271_a_waiting_dequeue_keeps_its_timeout_while_values_move() {
+    catches(&[Bug::RetryWaitsAnew], || async {
+        let cluster = Cluster::of(3).await;
+        let shop = &Shop::create(&cluster).await;
+        let mut is_in_time = true;
+        for change in [resize(2), isolate(0), resize(4), PlanChange::Rejoin(value(0))] {
+            let began_ms = now_ms();
+            let waiting = join_all(
+                [dequeue(60_000), Dequeue { query: r#"tenant = "t0""#.parse().unwrap(), ..dequeue(60_000) }].map(
+                    |dequeue| async move {
+                        deliveries(shop.run(dequeue).await).is_empty()
+                            && (59_900..65_000).contains(&(now_ms() - began_ms))
+                    },
+                ),
+            );
+            let moving = async {
+                sleep_ms(20_000).await;
+                shop.change(change).await;
+            };
+            is_in_time &= join(waiting, moving).await.0 == [true, true];
+        }
+        is_in_time
+    });
+}

@@ -90,6 +90,17 @@ impl Shop {
 
     /// Like a request with `Prefer: wait`. `None` if it still waits after that time.
     pub(super) async fn wait_as(&self, request: &str, command: &Command, patience_ms: u64) -> Option<Outcome> {
+        self.try_wait_as(request, command, patience_ms)
+            .await
+            .unwrap_or_else(|refusal| panic!("{refusal:?}: {command:?}"))
+    }
+
+    pub(super) async fn try_wait_as(
+        &self,
+        request: &str,
+        command: &Command,
+        patience_ms: u64,
+    ) -> Result<Option<Outcome>, Refusal> {
         let (space, request) = (self.space, RequestId::new(request));
         let answer = self.retry(|node| {
             let proposing = node.propose_in(space, command.clone(), request, Caller::default());
@@ -107,7 +118,7 @@ impl Shop {
                 Ok(Some(outcome))
             })
         });
-        answer.await.unwrap_or_else(|refusal| panic!("{refusal:?}: {command:?}"))
+        answer.await
     }
 
     pub(super) async fn run(&self, command: impl Into<Command>) -> Outcome {
