@@ -176,7 +176,10 @@ impl Router {
         }
         let (mut outcome, receipt) = match gathered {
             Some(answer) => answer,
-            None => self.send(self.at_home(), call, command.clone()).await?,
+            None => match self.send(self.at_home(), call, command.clone()).await {
+                Err(error) => return Err(self.corrected_replay(command, error).await),
+                Ok(answer) => answer,
+            },
         };
         if let (Outcome::Queue(queue::Outcome::Settled(reply)), Command::Queue(queue::Command::Settle(settle))) =
             (&mut outcome, command)

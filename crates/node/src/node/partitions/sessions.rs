@@ -57,7 +57,23 @@ impl Router {
         Ok((locker::Outcome::Session(started).into(), Receipt::default()))
     }
 
-    /// Cancels that request. Returns whether this has ended the session.
+    /// The error for a request that the home has replayed. A session that has left it since had no lock then, but may still live.
+    pub(super) async fn corrected_replay(&self, command: &Command, error: ProposeError) -> ProposeError {
+        let is_expired = matches!(error, ProposeError::Refused(Refusal::Lock(locker::Error::SessionExpired)));
+        match command {
+            Command::Lock(locker::Command::Acquire(locker::Acquire { session: Some(session), locks, .. }))
+                if is_expired =>
+            {
+                let not_held =
+                    |lock: &locker::LockRequest| locker::Error::NotHeld { lock: locker::id(&lock.key_values) };
+                let error = locks.first().map_or(error, |lock| Refusal::from(not_held(lock)).into());
+                Box::pin(self.repeat_start(*session)).await.err().unwrap_or(error)
+            }
+            _ => error,
+        }
+    }
+
+    /// Cancels the request that has started a session which has left the home. Returns whether this has ended the session.
     pub(super) async fn cancel_start(
         &self,
         map: &PartitionMap,

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use willow_core::limiter::{CreateRule, DeleteRule, Increment, Limit, ReleaseHold, Selector};
 use willow_core::partition::PlanChange;
 use willow_core::queue::{Dequeue, GetQueue};
-use willow_core::{Command, RequestId};
+use willow_core::{Command, Outcome, RequestId, locker};
 use willow_model::bugs::Bug;
 
 use super::shop::*;
@@ -275,5 +275,24 @@ fn failure_271_a_waiting_dequeue_keeps_its_timeout_while_values_move() {
             is_in_time &= join(waiting, moving).await.0 == [true, true];
         }
         is_in_time
+    });
+}
+
+#[test]
+fn failure_272_the_replay_of_a_released_acquire_reports_no_live_session_as_expired() {
+    catches(&[], || async {
+        let cluster = Cluster::of(1).await;
+        let shop = &Shop::create(&cluster).await;
+        let started = shop.run(locker::CreateSession { ttl_ms: 3_600_000, owner: None }).await;
+        let Outcome::Lock(locker::Outcome::Session(locker::Session { session, .. })) = started else { return false };
+        let acquire = |name| locker::Acquire { session: Some(session), ttl_ms: None, ..lock(0, name, 0) };
+        let lock = locker::id(&acquire(0).locks[0].key_values);
+        shop.try_run_as("first", acquire(0)).await.unwrap();
+        shop.run(locker::Release { lock, session, token: None }).await;
+        shop.change(resize(4)).await;
+        shop.run(acquire(1)).await;
+        let is_released = shop.try_run_as("first", acquire(0)).await == Err(locker::Error::NotHeld { lock }.into());
+        shop.run(locker::EndSession { session }).await;
+        is_released && shop.try_run_as("first", acquire(0)).await == Err(locker::Error::SessionExpired.into())
     });
 }
