@@ -7,16 +7,21 @@ pub(crate) mod links;
 pub(crate) mod timer;
 pub(crate) mod work;
 
-use willow_model::Revision;
+use willow_model::{
+    Revision,
+    bugs::{self, Bug},
+};
 
 use crate::partition_map::ValueHash;
 use crate::{
-    Effect, Feature, LogVersion, Reply, WaiterId,
+    Effect, Feature, LogVersion, Outcome, Reply, WaiterId,
     access::identity::IdentityNumber,
     context::{callers::Callers, jobs::Jobs, timer::Timers, work::Work},
     types::{
         item::Data,
+        limit, lock,
         payload::{Blob, PayloadRef, is_payload},
+        queue_outcome,
     },
 };
 use links::Links;
@@ -120,8 +125,20 @@ impl Context {
         WaiterId(self.last_waiter)
     }
 
+    /// False if its caller is away. Nobody would get the answer, and so nobody would give the grant back.
+    pub(crate) fn may_grant_to(&self, waiter: WaiterId) -> bool {
+        self.callers.is_here(waiter)
+            || !self.has(Feature::NoGrantsToAbsentCallers)
+            || bugs::is_on(Bug::RecheckServesAbsentCaller)
+    }
+
     /// Ends a wait with its final answer.
     pub(crate) fn resolve(&mut self, waiter: WaiterId, reply: Reply) {
+        // Every random test checks this.
+        debug_assert!(
+            self.may_grant_to(waiter) || !reply.as_ref().is_ok_and(is_grant),
+            "a caller that is away was granted something"
+        );
         self.callers.remove(waiter, &mut self.timers);
         self.links.remove(waiter);
         self.resolved.push((waiter, reply));
@@ -152,5 +169,15 @@ impl Context {
     #[must_use]
     pub(crate) fn after(&self, ms: u64) -> u64 {
         self.now_ms.max(self.clock_ms).saturating_add(ms)
+    }
+}
+
+fn is_grant(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Queue(queue_outcome::Outcome::Dequeued(items)) => !items.is_empty(),
+        _ => matches!(
+            outcome,
+            Outcome::Lock(lock::Outcome::Acquired(_)) | Outcome::Limit(limit::Outcome::Incremented(_))
+        ),
     }
 }

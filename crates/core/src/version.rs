@@ -310,6 +310,8 @@ features! {
     AddedGrants = 23,
     /// The retry of a wait whose end no caller has seen keeps the deadline of that wait.
     KeptDeadlines = 23,
+    /// The change of a rule grants nothing to a waiter whose caller is away.
+    NoGrantsToAbsentCallers = 23,
 }
 
 /// This build is too old for the log.

@@ -322,6 +322,8 @@ pub enum Bug {
     LongChangeRunsTwice,
     /// Retries: a wait that has timed out before its resend, or that a paused partition has sent away, begins again in full.
     RetryWaitsAnew,
+    /// Limiter: the change of a rule grants a waiting increment although its caller is away.
+    RecheckServesAbsentCaller,
     /// Partitions: requests for healthy partitions fail while the home has no majority.
     PartitionsNeedHome,
     /// Limiter: a waiter that is too large for a new rule keeps holding others back where it waits.

@@ -175,6 +175,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::MissingLenderLooksLikeLimit
         | Bug::LongChangeRunsTwice
         | Bug::RetryWaitsAnew
+        | Bug::RecheckServesAbsentCaller
         | Bug::PartitionsNeedHome
         | Bug::NewRuleIgnoresWaiters
         | Bug::StalledShareBlocksOthers

@@ -93,7 +93,7 @@ impl Limiter {
     }
 
     /// Puts a waiter that is in no wait queue into those of all its limits, at the position of its age. If nothing blocks it, it
-    /// is served at once. The caller then calls [`Limiter::serve_due`].
+    /// is served at once, unless its client is away. The caller then calls [`Limiter::serve_due`].
     pub(in crate::limiter) fn join_lines(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
         let (id, target) = (self.waiter(slot).id, self.target_of_waiter(self.waiter(slot), cx.now_ms));
         cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
@@ -101,11 +101,10 @@ impl Limiter {
             Some(blocked_by) => self.wait_for(slot, &target, blocked_by, cx),
             None if self.waiter(slot).kind == WaiterKind::Claim => {
                 // It stays in the wait queue until the queue has answered.
-                if let Some(first) = target.limits.iter().find(|applied| applied.is_in_force && applied.requested > 0) {
-                    self.enter_lines(slot, &target, *first, cx);
-                }
+                self.hold_position(slot, &target, cx);
                 self.report_ready_claim(slot);
             }
+            None if !cx.may_grant_to(id) => self.hold_position(slot, &target, cx),
             None => match self.limit_with_owners(slot, &target, cx) {
                 Some(lent) => {
                     self.enter_lines(slot, &target, lent, cx);
@@ -114,6 +113,13 @@ impl Limiter {
                 }
                 None => self.grant(slot, &target, cx),
             },
+        }
+    }
+
+    /// Puts a waiter that nothing blocks into the wait queue of its first limit, if it has one.
+    fn hold_position(&mut self, slot: Slot<Waiter>, target: &Target, cx: &mut Context) {
+        if let Some(first) = target.limits.iter().find(|applied| applied.is_in_force && applied.requested > 0) {
+            self.enter_lines(slot, target, *first, cx);
         }
     }
 

@@ -134,6 +134,59 @@ fn failure_259_no_request_passes_waiters_that_a_change_has_yet_to_move() {
     assert_eq!(kept, [false; 4]);
 }
 
+/// Whether waiters that the change frees get nothing while their callers are away, and keep their positions.
+fn awaits_absent_callers(change: Change, is_limited_after: bool) -> bool {
+    let mut bench = Bench::new(config());
+    if is_limited_after {
+        bench.rule("db", "pool=db", 2);
+    }
+    match change {
+        Change::DeletedOverride => start(&mut bench, override_of("pool=db", 0)),
+        _ => bench.rule("stop", "kind=b", 0),
+    }
+    let send = |bench: &mut Bench, request| bench.logged.apply_with(Some(request), waiting_increment().into());
+    let [Ok(Outcome::Waiting(first)), Ok(Outcome::Waiting(_))] = ["first", "second"].map(|it| send(&mut bench, it))
+    else {
+        panic!("both wait");
+    };
+    bench.logged.new_leader();
+    match change {
+        Change::DeletedOverride => {
+            start(&mut bench, DeleteOverride { rule: name("db"), override_: name("own"), if_match: None })
+        }
+        Change::DeletedRule => start(&mut bench, DeleteRule { rule: name("stop"), if_match: None, successor: None }),
+        _ => bench.set_limit("stop", 100),
+    }
+    bench.logged.finish_jobs();
+    if !granted(&mut bench).is_empty() || is_limited_after && request(&mut bench, Newcomer::Increment) {
+        return false;
+    }
+    check_replay_and_restore(&mut bench.logged, 1);
+    send(&mut bench, "first").expect("it waits again");
+    let is_served = granted(&mut bench) == [first];
+    // The second one never comes back.
+    (0..30).for_each(|_| bench.logged.pass(1_000));
+    is_served && granted(&mut bench).is_empty() && request(&mut bench, Newcomer::Increment)
+}
+
+#[test]
+fn failure_273_a_change_grants_nothing_to_callers_that_are_away() {
+    use Change::{DeletedOverride, DeletedRule, RaisedRule};
+    for bug in [None, Some(Bug::RecheckServesAbsentCaller)] {
+        bugs::switch(bug);
+        for (change, is_limited) in [
+            (DeletedOverride, true),
+            (DeletedRule, true),
+            (DeletedRule, false),
+            (RaisedRule, true),
+            (RaisedRule, false),
+        ] {
+            assert_eq!(awaits_absent_callers(change, is_limited), bug.is_none(), "{change:?}, {is_limited}");
+        }
+    }
+    bugs::switch(None);
+}
+
 #[test]
 fn only_the_bucket_with_an_older_waiter_notices_a_long_change() {
     let mut bench = Bench::new(config());
