@@ -273,11 +273,7 @@ impl Inner {
             if new.is_empty() {
                 return pending;
             }
-            let fencing = new.iter().map(async |id| {
-                let limit = Duration::from_millis(FENCE_TIMEOUT_MS);
-                let done = timeout(self.tasks.as_ref(), limit, self.fence_group(*id, right)).await;
-                (!matches!(done, Some(Ok(())))).then_some(*id)
-            });
+            let fencing = new.iter().map(async |id| (!self.fence_group(*id, right).await).then_some(*id));
             pending.extend(join_all(fencing).await.into_iter().flatten());
             fenced.extend(new);
         }
@@ -295,10 +291,15 @@ impl Inner {
         BTreeSet::new()
     }
 
-    async fn fence_group(&self, id: GroupId, right: Right) -> Result<(), ProposeError> {
-        let group = self.destination(id).await?;
-        while end_rights(group.clone(), right).await? {}
-        Ok(())
+    /// Returns whether the group has answered. Many waits take many entries, and each has its own timeout.
+    async fn fence_group(&self, id: GroupId, right: Right) -> bool {
+        loop {
+            let step = async { end_rights(self.destination(id).await?, right).await };
+            match timeout(self.tasks.as_ref(), Duration::from_millis(FENCE_TIMEOUT_MS), step).await {
+                Some(Ok(true)) => {}
+                answer => return matches!(answer, Some(Ok(_))),
+            }
+        }
     }
 
     async fn groups_with_data(&self) -> BTreeSet<GroupId> {
