@@ -15,7 +15,7 @@ use willow_query::{Filter, Query};
 
 use super::{
     locate::hash_of,
-    router::{Call, Executed, Part, Result, Router, all, matching, owner, unexpected, whole},
+    router::{Call, Executed, Part, Result, Router, all, is_cancelled, matching, owner, unexpected, whole},
 };
 use crate::{ProposeError, write::receipt::Receipt};
 
@@ -40,6 +40,9 @@ impl Router {
                     Ok((Outcome::Partition(PartitionOutcome::SessionLeft(session)), receipt)) => {
                         receipt.received();
                         Box::pin(self.repeat_start(session)).await
+                    }
+                    Err(error) if is_cancelled(&error) && command.is_renewal() => {
+                        Box::pin(self.repeat_renewal(&map, call, command, error)).await
                     }
                     executed => executed,
                 },
@@ -108,6 +111,23 @@ impl Router {
             let _later = Box::pin(self.copy_journals()).await;
         }
         Ok(executed)
+    }
+
+    /// The record of a renewal from before the partitioning stays in the home. So the partition of its lease has noted a cancellation
+    /// that came too late to count.
+    async fn repeat_renewal(
+        &self,
+        map: &PartitionMap,
+        call: &Call,
+        command: &Command,
+        refusal: ProposeError,
+    ) -> Executed {
+        match call.request {
+            Some(request) if self.is_old_request(request).await? => {
+                self.attempt(map, &call.with_request(None), command, &mut Progress::default()).await
+            }
+            _ => Err(refusal),
+        }
     }
 
     /// Executes the commands that declare [`RouteBy::Custom`].

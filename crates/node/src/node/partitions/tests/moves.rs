@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
-use willow_core::limiter::{CreateRule, DeleteRule, Increment, Limit, ReleaseHold, Selector};
+use willow_core::command::CancelRequest;
+use willow_core::limiter::{CreateRule, DeleteRule, HeartbeatHold, Increment, Limit, ReleaseHold, Selector};
 use willow_core::partition::PlanChange;
 use willow_core::queue::{Dequeue, GetQueue};
-use willow_core::{Command, Outcome, RequestId, locker};
+use willow_core::{Command, Outcome, Refusal, RequestId, locker};
 use willow_model::bugs::Bug;
 
 use super::shop::*;
@@ -294,5 +295,29 @@ fn failure_272_the_replay_of_a_released_acquire_reports_no_live_session_as_expir
         let is_released = shop.try_run_as("first", acquire(0)).await == Err(locker::Error::NotHeld { lock }.into());
         shop.run(locker::EndSession { session }).await;
         is_released && shop.try_run_as("first", acquire(0)).await == Err(locker::Error::SessionExpired.into())
+    });
+}
+
+#[test]
+fn failure_274_a_late_cancellation_does_not_refuse_the_retry_of_a_renewal() {
+    catches(&[], || async {
+        let cluster = Cluster::of(1).await;
+        let shop = &Shop::create(&cluster).await;
+        let renew = HeartbeatHold { hold: release_hold(&shop.run(hold(0, 0)).await).hold, ttl_ms: None };
+        shop.try_run_as("done", renew.clone()).await.unwrap();
+        shop.change(resize(4)).await;
+        for request in ["done", "never sent"] {
+            let cancel = CancelRequest::of(RequestId::new(request).unwrap()).into();
+            cluster
+                .node(1)
+                .propose_in(shop.space, cancel, None, Caller::default())
+                .await
+                .unwrap()
+                .outcome()
+                .await
+                .unwrap();
+        }
+        shop.try_run_as("done", renew.clone()).await.is_ok()
+            && shop.try_run_as("never sent", renew).await == Err(Refusal::WaitCancelled)
     });
 }
