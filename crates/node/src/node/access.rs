@@ -29,6 +29,8 @@ pub(super) use witnesses::Confirmations;
 const VERSION_PAUSE_MS: u64 = 20;
 /// How long a change waits for a group that does not answer, in ms.
 const FENCE_TIMEOUT_MS: u64 = 2_000;
+/// The most entries that a revocation awaits in one group. An identity that keeps some rights may start waits as fast as they are aborted.
+const FENCE_ENTRIES_MAX: usize = 256;
 /// How long a node tries to catch up on identities before it decides whether it can do without, in ms.
 const CATCH_UP_MS: u64 = 1_000;
 /// A node whose tasks have not run for so long may have missed a change of identities, in ms. A change waits as long for a silent node.
@@ -291,15 +293,16 @@ impl Inner {
         BTreeSet::new()
     }
 
-    /// Returns whether the group has answered. Many waits take many entries, and each has its own timeout.
+    /// Returns whether the group has finished. Many waits take many entries, and each has its own timeout.
     async fn fence_group(&self, id: GroupId, right: Right) -> bool {
-        loop {
+        for _ in 0..FENCE_ENTRIES_MAX {
             let step = async { end_rights(self.destination(id).await?, right).await };
             match timeout(self.tasks.as_ref(), Duration::from_millis(FENCE_TIMEOUT_MS), step).await {
                 Some(Ok(true)) => {}
                 answer => return matches!(answer, Some(Ok(_))),
             }
         }
+        false
     }
 
     async fn groups_with_data(&self) -> BTreeSet<GroupId> {
